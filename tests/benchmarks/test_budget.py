@@ -58,13 +58,13 @@ def test_another_platform_is_reported_and_not_checked(node: FakeNode, capsys: py
     assert "NOT CHECKED" in capsys.readouterr().out
 
 
-def test_setting_the_budget_of_one_case_keeps_the_others(node: FakeNode) -> None:
+def test_set_budget_changes_only_the_named_case(node: FakeNode) -> None:
     node.count = 123_456
     assert instructions.main(["--set-budget", "kv-read"]) == 0
     assert budget.load_budget().instructions == {"kv-read": 123_000, "kv-read+audit": 300_000}
 
 
-def test_every_committed_case_is_a_workload() -> None:
+def test_every_case_in_the_budget_file_is_a_known_workload() -> None:
     cases = budget.load_budget().instructions
     assert {"kv-read", "kv-write", "encrypt"} <= cases.keys()
     assert all(map(instructions.is_known_case, cases))

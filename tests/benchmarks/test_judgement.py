@@ -32,7 +32,7 @@ def test_ratio_is_the_median_of_the_per_round_ratios():
     assert row["case"] == {"workload": "kv-read"}
 
 
-def test_target_applies_only_to_its_configuration():
+def test_performance_target_applies_only_to_its_benchmark_configuration():
     slow = build_row(Case("kv-read"), [(build_figures(100), build_figures(450))])
     assert "wanted 7.0x" in cases.describe_missed_target(Case("kv-read"), slow)
     assert not cases.describe_missed_target(Case("kv-read", tls=True), slow)
@@ -40,7 +40,7 @@ def test_target_applies_only_to_its_configuration():
     assert "p99" in cases.describe_missed_target(Case("kv-read", loop=OPEN), slow)
 
 
-def test_lone_request_must_meet_its_targets_against_the_closest_peer():
+def test_single_connection_case_must_meet_its_targets_against_the_fastest_peer():
     def judge(vault):
         case = Case("kv-read", connections=1, audit=True)
         ours = build_figures(100) | {"p50_us": 250.0}
@@ -72,7 +72,7 @@ def test_soak_fails_if_usage_grows_from_the_second_to_the_last_third():
     assert soak.find_regressions(build_samples(bad=[0, 1, 0, 0, 0, 0, 0, 2, 0])) == ["3 requests failed"]
 
 
-def test_costs_that_grow_with_the_store_miss_their_targets():
+def test_scale_benchmark_misses_its_targets_if_costs_grow_with_the_number_of_secrets():
     few = {"kind": "secrets", "count": 1000, "start_seconds": 0.9, "resident_mib": 80, "read_cpu_us": {"read": 70.0}}
     many = few | {"count": 1_000_000}
     assert scale.list_missed_targets([few, many]) == []

@@ -32,7 +32,7 @@ def test_comparison_plan_includes_the_published_cases(plan):
     assert {*AUDITED, *PRODUCTION} <= set(PLANS[plan].cases())
 
 
-def test_the_production_rows_show_both_peers():
+def test_comparison_with_each_peer_includes_the_production_configuration():
     page = render(compare=build_comparison())
     assert "| encrypt, production | 100 | 1,000 | 10.0x |" in page["Comparison with Vault"]
     assert "| encrypt, production | 100 | 500 | 5.0x |" in page["Comparison with OpenBao"]
@@ -55,7 +55,7 @@ def test_performance_page_shows_one_run_against_both_peers():
     assert "| `sign` | 32 | 100 | 500 | 90 | 0.9x |" in page
 
 
-def test_a_section_from_another_commit_names_it():
+def test_section_measured_at_another_commit_shows_that_commit():
     move = build_result("aaaaaaa", title="Moving", method={"description": "Moves."}, rows=[])
     assert "commit aaaaaaa" in render(compare=build_comparison(), move=move)["Moving"]
 

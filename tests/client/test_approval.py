@@ -98,7 +98,7 @@ def test_pending_command_fails_and_can_be_completed_with_unwrap(team):
     assert team.run("ann", "unwrap", "-field=version", info["token"]).out == "2"
 
 
-def test_pending_command_prints_no_success_and_nothing_in_place_of_a_field(team):
+def test_command_pending_approval_prints_neither_success_nor_a_field_value(team):
     assert "Success" not in team.run("ann", "kv", "delete", "kv/db").out
     outcome = team.run("ann", "kv", "get", "-field=password", "kv/db")
     assert (outcome.code, outcome.out) == (2, "")
@@ -136,7 +136,7 @@ def test_interrupted_command_withdraws_its_request(team, while_waiting):
     assert team.list_pending() == []
 
 
-def test_completion_of_a_controlled_path_prints_nothing(team):
+def test_shell_completion_of_a_path_with_a_control_group_prints_nothing(team):
     outcome = team.run("ann", COMP_LINE="vault kv get kv/d")
     assert (outcome.out.strip(), outcome.err) == ("", "")
 

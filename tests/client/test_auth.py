@@ -32,7 +32,9 @@ async def test_each_method_sends_its_request_without_a_token(scripted, session, 
     assert (scripted.requests[0].json, scripted.requests[0].get_header("X-Vault-Token")) == (body, None)
 
 
-async def test_aws_signs_with_the_environments_keys_and_never_sends_the_secret(scripted, session, monkeypatch):
+async def test_aws_login_signs_with_keys_from_the_environment_and_never_sends_the_secret_key(
+    scripted, session, monkeypatch
+):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKID")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "MARKED")
     scripted.script("auth/aws/login", GRANTED)

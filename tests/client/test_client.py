@@ -134,7 +134,7 @@ async def test_a_watch_does_not_lose_a_change_whose_read_fails(scripted):
         assert change_read == {"n": 2}
 
 
-async def test_inline_client_logs_in_with_each_request(server, dev_server, root, name):
+async def test_client_with_inline_authentication_logs_in_with_each_request(server, dev_server, root, name):
     await root.request("PUT", f"sys/auth/{name}", {"type": "jwt"})
     await root.request("PUT", f"auth/{name}/config", JWT_CONFIG)
     await root.request("PUT", f"auth/{name}/role/ci", JWT_ROLE | {"token_policies": name})

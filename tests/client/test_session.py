@@ -115,7 +115,7 @@ async def test_one_redirect_is_followed_with_the_token_but_without_basic_auth(sc
     assert (headers, active.requests[0].json) == (["t", "team/", None], {"x": 1})
 
 
-async def test_forward_passes_headers_and_bodies_through(scripted, client):
+async def test_forward_passes_headers_and_bodies_through_unchanged(scripted, client):
     scripted.script("a%2Fb", b"HTTP/1.1 500 X\r\nX-Two: 1\r\nX-Two: 2\r\nContent-Length: 2\r\n\r\n\xff\x00")
     headers = [("x-One", "é"), ("x-One", "b"), ("Host", "other"), ("Transfer-Encoding", "chunked")]
     response = await client.forward("LIST", "/v1/a%2Fb?z=1&a=%20", headers, b"\x00\xff")
@@ -172,7 +172,7 @@ async def test_a_request_on_an_unopened_client_raises(scripted):
 
 
 @given(st.integers(1, 10_000), st.floats(0, 1, exclude_max=True))
-def test_a_backoff_doubles_up_to_its_cap_and_only_shrinks_by_jitter(failures, random):
+def test_backoff_doubles_up_to_its_cap_and_jitter_only_shortens_it(failures, random):
     for backoff, first, cap, least in ((REQUEST_BACKOFF, 0.25, 30, 0.5), (LOGIN_BACKOFF, 1, 300, 0.75)):
         full = min(first * 2 ** min(failures - 1, 20), cap)
         assert least * full <= backoff.compute_delay(failures, random) <= full

@@ -38,7 +38,7 @@ async def test_a_token_is_renewed_at_two_thirds_of_its_ttl(scripted, renewer, cl
 
 
 @pytest.mark.parametrize("response", [fail(403, "permission denied"), fail(400), grant("first", 30), respond()])
-async def test_a_denied_or_shortened_renewal_leads_to_a_login_at_once(scripted, renewer, clock, start, response):
+async def test_denied_or_shortened_renewal_causes_an_immediate_login(scripted, renewer, clock, start, response):
     scripted.script(RENEW, response)
     tokens = []
     renewer.subscribe(lambda: tokens.append(renewer.token))
@@ -102,7 +102,7 @@ async def test_immediately_invalid_tokens_cause_no_busy_loop(scripted, renewer, 
     assert len(scripted.sent_to(LOGIN)) == 1
 
 
-async def test_a_wrapped_login_is_repeated_only_on_request(scripted, session, clock, start):
+async def test_wrapped_login_is_repeated_only_when_request_login_is_called(scripted, session, clock, start):
     scripted.script(LOGIN, *(respond(body={"wrap_info": {"token": name}}) for name in "ab"))
     renewer, seen = TokenRenewer(session, approle("role"), wrap_ttl="5m"), []
     renewer.subscribe(lambda: seen.append(renewer.envelope.wrap_info["token"]))

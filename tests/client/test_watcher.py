@@ -40,7 +40,7 @@ async def app(server, root, name, clock):
 
 
 @pytest.mark.integration
-async def test_paths_beyond_the_limit_of_one_watch_and_a_listing_are_watched(app, root, name, start):
+async def test_watcher_watches_a_listing_and_more_paths_than_fit_in_one_request(app, root, name, start):
     watcher = Watcher(app)
     start(watcher.run())
     subscriptions = [watcher.watch_path(f"secret/data/{name}/{number}") for number in range(300)]
@@ -55,7 +55,7 @@ async def test_paths_beyond_the_limit_of_one_watch_and_a_listing_are_watched(app
 
 
 @pytest.mark.integration
-async def test_a_revoked_lease_is_replaced_at_once(app, root, name, clock):
+async def test_revoked_lease_is_replaced_immediately(app, root, name, clock):
     async with app.lease(await create_leasing_role(root, name), {"ip": "127.0.0.1"}) as lease:
         first = lease.secret
         await wait_until(lambda: 850 in clock.delays)
@@ -65,7 +65,7 @@ async def test_a_revoked_lease_is_replaced_at_once(app, root, name, clock):
 
 
 @pytest.mark.integration
-async def test_a_revoked_token_is_replaced_without_any_request_of_the_application(app, root, name, start):
+async def test_watcher_replaces_a_revoked_token_while_the_application_is_idle(app, root, name, start):
     watcher = Watcher(app)
     start(watcher.run())
     subscription, first = watcher.watch_path(f"secret/data/{name}/a"), await app.tokens.get_token()
@@ -77,7 +77,7 @@ async def test_a_revoked_token_is_replaced_without_any_request_of_the_applicatio
     assert subscription.is_watched
 
 
-async def test_indexes_survive_an_outage_so_that_nothing_is_read_again(scripted, watcher, clock):
+async def test_watcher_keeps_its_indexes_across_an_outage_and_reports_no_spurious_change(scripted, watcher, clock):
     scripted.script(WATCH, result({"a": 5}), DISCONNECT, result(ended="retry"), fail(429, Retry_After="20"), hang)
     changes = []
     watcher.watch_path("a", on_change=lambda: changes.append(1))

@@ -327,7 +327,7 @@ async def test_queued_writes_are_rejected_when_the_store_is_replaced() -> None:
     assert len(log.proposals) == 1
 
 
-async def test_request_from_before_a_restore_opens_no_transaction() -> None:
+async def test_request_that_started_before_a_restore_cannot_open_a_transaction() -> None:
     log = SlowLog()
     commit = GroupCommit(log, FakeClock(1.0))
     token = CURRENT_WRITES.set(RequestWrites(era=0))

@@ -105,7 +105,7 @@ async def test_store_without_a_log_reports_evicted_commands_as_truncated(running
             await store.history.read_after(1, 1 << 20)
 
 
-def test_compaction_leaves_the_retained_bytes(tmp_path):
+def test_compaction_retains_the_configured_number_of_journal_bytes(tmp_path):
     journal = FileJournal(tmp_path, segment_bytes=4096)
     for index in range(1, 101):
         journal.append(index, 1, bytes(1000))

@@ -82,7 +82,9 @@ async def test_slow_disk_does_not_block_the_event_loop(monkeypatch: pytest.Monke
     assert failures == []
 
 
-async def test_slow_syncs_move_to_a_thread_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fsync_moves_to_a_thread_when_slow_and_back_to_the_event_loop_when_fast(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     log, _ = create_log(MemoryJournal())
     seconds = [0.2] * 5 + [0.0001] * 300
     threads = []

@@ -6,7 +6,7 @@ from strongroom_cluster.notifications import LogNotifier, NotifyingLog
 from strongroom_cluster.port import LeadershipState
 
 
-def test_a_failed_node_stays_failed_and_each_state_is_reported_once() -> None:
+def test_failed_state_is_final_and_each_state_change_is_reported_once() -> None:
     notifier, states = LogNotifier(), []
     notifier.on_state.append(states.append)
     for state in (

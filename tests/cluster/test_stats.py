@@ -7,7 +7,7 @@ import pytest
 from strongroom_cluster.stats import RING_SIZE, ObservationRing
 
 
-def test_ring_counts_all_observations_and_keeps_the_latest() -> None:
+def test_observation_ring_counts_all_observations_and_keeps_the_latest() -> None:
     ring = ObservationRing()
     assert ring.get_latest(5) == []
     for number in range(3 * RING_SIZE):

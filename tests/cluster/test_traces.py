@@ -16,7 +16,7 @@ TERMS = st.lists(st.tuples(st.integers(1, 3), st.lists(TRANSACTIONS, max_size=4)
 
 @pytest.mark.integration
 @given(TERMS, st.integers(0, 3))
-def test_writes_of_a_traced_request_are_reported_only_after_its_term_has_ended(terms, sent_position) -> None:
+def test_writes_of_a_traced_request_are_reported_only_after_a_later_term_has_started(terms, sent_position) -> None:
     """Several leaders commit batched transactions of several requests, and the traces must match the log."""
     machine, index, term, number = StateMachine(InmemBackend()), 0, 0, 0
     sent_term = 0  # the term in which the requests are sent; tags of earlier terms belong to other requests

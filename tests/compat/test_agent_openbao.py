@@ -28,7 +28,7 @@ class TestAgainstOpenBao(AgentSuite):
 
 
 @pytest.mark.parametrize("name", INVALID)
-def test_openbao_rejects_what_we_reject(server, tmp_path, name):
+def test_invalid_configuration_is_rejected_by_both_agents(server, tmp_path, name):
     (tmp_path / "token").write_text(server.token)
     (tmp_path / "agent.hcl").write_text(INVALID[name][0])
     for binary in (BINARY, BAO):

@@ -19,7 +19,7 @@ def server():
         yield server
 
 
-def test_the_corpus_renders_the_same_files(server):
+def test_template_corpus_renders_the_same_files_as_openbao(server):
     assert_same_files(BINARY, BAO, server, [case for case in CASES if not case.error])
 
 
@@ -27,14 +27,14 @@ def test_the_corpus_renders_the_same_files(server):
     "case",
     [pytest.param(case, id=case.name, marks=() if case.name in SAMPLE else pytest.mark.slow) for case in FAILING],
 )
-def test_a_failing_template_has_the_same_error_and_exit_code(server, case):
+def test_failing_template_has_the_same_error_and_exit_code_as_in_openbao(server, case):
     assert_same_error(BINARY, BAO, server, case)
 
 
-def test_generated_templates_render_the_same_files(server):
+def test_generated_templates_render_the_same_files_as_openbao(server):
     assert_generated_match(BINARY, BAO, server, range(300), with_failures=False)
 
 
 @pytest.mark.slow
-def test_more_generated_templates_and_their_errors(server):
+def test_generated_templates_that_may_fail_give_the_same_files_and_errors_as_openbao(server):
     assert_generated_match(BINARY, BAO, server, range(300, 500), with_failures=True)

@@ -163,7 +163,7 @@ class Scenario:
         return self.results
 
 
-def test_scenarios_have_the_same_results(dev_server, unique):
+def test_control_group_scenarios_have_the_same_results_as_in_openbao(dev_server, unique):
     mount = unique("approvals")
     with running_dev(binary=BAO) as peer:
         theirs = Scenario(peer, mount).run()

@@ -93,14 +93,14 @@ class TestTransit(ExternalKeySuite):
             await node.request("update", "sys/mounts/app", type="transit")
             yield node
 
-    async def test_token_that_may_only_export_the_public_key_signs_whole_messages(self, node, hsm):
+    async def test_transit_token_that_may_only_export_the_public_key_signs_without_prehashing(self, node, hsm):
         hsm.config["token"] = hsm.create_token("export/public-key")
         keys = await register(node, hsm, "p256")
         await node.request("patch", f"{CONFIG}/keys/k", disable_prehashing=True)
         assert await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["p256"])
 
 
-def test_responses_match_and_each_server_accepts_the_others_output(dev_server, peer, unique):
+def test_external_key_responses_match_openbao_and_each_server_accepts_the_others_output(dev_server, peer, unique):
     remote, mount, name = unique("remote"), unique("app"), unique("config")
     config = f"sys/external-keys/configs/{name}"
     call(peer, "POST", f"sys/mounts/{remote}", type="transit")

@@ -98,7 +98,7 @@ def test_hvac_manages_the_auth_method_and_logs_in(root, mount, root_key, deploy_
         api.read_role("web", **at)
 
 
-def test_the_auth_method_documentation_runs_as_printed(server, root_key, deploy_key, tmp_path):
+def test_auth_method_documentation_examples_run_as_printed(server, root_key, deploy_key, tmp_path):
     (tmp_path / "strongroom-key.json").write_text(root_key.file)
     (tmp_path / "deploy-key.json").write_text(deploy_key.file, encoding="utf-8-sig")
     run_page(server, tmp_path, "auth/gcp.md")
@@ -117,7 +117,7 @@ def test_the_cli_reports_why_a_login_fails(server, mount, tmp_path):
 
 
 @pytest.mark.parametrize(("kind", "role"), [("gce", "web"), ("iam", "deploy")])
-def test_the_agent_logs_in(server, root, mount, deploy_key, tmp_path, kind, role):
+def test_agent_logs_in_with_gcp_auth(server, root, mount, deploy_key, tmp_path, kind, role):
     (tmp_path / "key.json").write_text(deploy_key.file)
     method = f'method "gcp" {{\n mount_path = "auth/{mount}"\n exit_on_err = true\n'
     method += f'config = {{\n type = "{kind}"\n role = "{role}"\n}}\n}}'
@@ -147,7 +147,7 @@ def test_hvac_manages_the_secrets_engine(root, gcp, root_key, unique):
     assert not [email for email in gcp.iam.accounts if email.startswith(("vaultkeys", "vaulttokens"))]
 
 
-def test_the_secrets_engine_documentation_runs_as_printed(server, root_key, deploy_key, tmp_path):
+def test_secrets_engine_documentation_examples_run_as_printed(server, root_key, deploy_key, tmp_path):
     (tmp_path / "strongroom-key.json").write_text(root_key.file)
     run_page(server, tmp_path, "engines/gcp.md")
     assert json.loads((tmp_path / "deploy.json").read_text())["private_key_id"] in deploy_key.account.keys

@@ -40,7 +40,7 @@ class TestOpenBao(ImportSuite):
         Importer(source, target, tmp_path).run("-yes")
         assert target.get("auth/oidc/role/ssh").items() >= polling.items()
 
-    def test_a_namespace_is_imported_alone_into_a_namespace(self, source, target, tmp_path):
+    def test_import_of_one_namespace_copies_nothing_from_outside_it(self, source, target, tmp_path):
         source.post("sys/namespaces/team")
         team = API(source.address, source.token, namespace="team")
         team.mount_kv("kv")
@@ -142,7 +142,7 @@ class TestOpenBao(ImportSuite):
         run_steps(read_steps(PROJECT / "docs" / "operations" / "import.md"), tmp_path, environment)
         assert target.get("secret/data/a")["data"] == {"k": MARKED}
 
-    def test_the_final_comparison_finds_a_value_that_differs_under_equal_metadata(self, source, target, tmp_path):
+    def test_final_comparison_reports_different_values_with_equal_metadata(self, source, target, tmp_path):
         source.post("secret/data/a", data={"k": MARKED})
         history = parse_history(source.get("secret/metadata/a"))
         history["versions"][0]["data"] = '{"k": "other"}'

@@ -8,7 +8,7 @@ from compat import promises
 from support.servers import debian
 
 
-def test_a_missing_postgresql_fails_only_in_ci(monkeypatch):
+def test_missing_postgresql_is_an_error_only_in_ci(monkeypatch):
     checker = SimpleNamespace(postgresql_programs=lambda: None)
     monkeypatch.setattr(debian, "fetch", lambda _name: "no apt-get")
     monkeypatch.delenv("CI", raising=False)
@@ -18,7 +18,7 @@ def test_a_missing_postgresql_fails_only_in_ci(monkeypatch):
         promises.provide_postgresql(checker)
 
 
-def test_the_unpacked_package_replaces_a_missing_installation(monkeypatch, tmp_path):
+def test_unpacked_postgresql_package_is_used_if_none_is_installed(monkeypatch, tmp_path):
     programs = tmp_path / "usr/lib/postgresql/15/bin"
     programs.mkdir(parents=True)
     (programs / "psql").touch()

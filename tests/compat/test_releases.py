@@ -88,7 +88,7 @@ def find_missing_interfaces(release, current):
     }
 
 
-async def test_data_directory_opens_unchanged_and_all_interfaces_remain(release, recording, tmp_path):
+async def test_data_directory_of_a_release_opens_unchanged_and_its_interfaces_still_exist(release, recording, tmp_path):
     async with open_data_directory(release, recording, tmp_path) as node:
         await assert_contents_are_unchanged(node, recording)
         routes = list_routes(await request_json(node, "sys/internal/specs/openapi"))  # of the release's mounts

@@ -56,7 +56,7 @@ async def old():
         yield node
 
 
-async def test_records_are_read_as_the_first_release_read_them(old):
+async def test_records_of_the_first_release_return_the_recorded_responses(old):
     differs = {}
     for path, expected in STORED["answers"].items():
         operation = "update" if "given" in expected else "read"
@@ -92,7 +92,7 @@ async def test_leases_of_the_first_release_have_owners(old):
 
 
 @pytest.mark.integration
-def test_recorder_still_runs_inside_the_first_release(tmp_path):
+def test_make_stored_script_still_runs_with_the_first_release(tmp_path):
     try:
         unpack(tmp_path)
     except ReleaseMissing as error:

@@ -294,7 +294,7 @@ def test_a_key_imported_as_derived_interoperates(importers: dict[str, tuple[Side
 
 
 @pytest.mark.parametrize("curve", ["p256", "p384", "p521"])
-def test_two_servers_agree_on_a_key(sides: tuple[Side, Side], curve: str) -> None:
+def test_both_servers_derive_the_same_key_by_key_agreement(sides: tuple[Side, Side], curve: str) -> None:
     one, two = sides
     for side in sides:
         side.post("keys/mine", type=f"ecdsa-{curve}")

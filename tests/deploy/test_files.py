@@ -73,7 +73,7 @@ def test_compose_files_reference_existing_files_volumes_and_services(name):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["compose/raft", "helm/raft", "helm/postgresql"])
-def test_shipped_stanzas_give_an_audited_server_with_an_administrator(tmp_path, name):
+def test_shipped_initialize_stanzas_set_up_an_audit_device_and_an_administrator(tmp_path, name):
     text = INITIALIZE.read_text() if name.startswith("compose") else CONFIGURATIONS[name]()
     stanzas = re.sub("/vault/(logs|audit)", str(tmp_path), text[text.index('seal "static"') :])
     environment = {"SEAL_KEY": "ab" * 32, "ADMIN_PASSWORD": "first"}
@@ -85,7 +85,7 @@ def test_shipped_stanzas_give_an_audited_server_with_an_administrator(tmp_path, 
 
 
 @pytest.mark.slow
-def test_shipped_stanzas_leave_a_cluster_with_unseal_keys_intact(tmp_path):
+def test_shipped_initialize_stanzas_do_not_change_an_existing_shamir_cluster(tmp_path):
     """The node asks for a seal migration, and the earlier configuration still works."""
     stanzas = INITIALIZE.read_text().replace("/vault/logs", str(tmp_path))
     with closing(Cluster(tmp_path, 1, seal="", plan=(1, 1), environment={"SEAL_KEY": "ab" * 32})) as cluster:

@@ -48,5 +48,5 @@ async def test_the_sidecar_resumes_the_token_of_the_init_container(pod, request)
     await pod.check_sidecar("vault" if request.node.callspec.params["pod"] == "host" else "/bin/vault")
 
 
-async def test_a_second_csi_login_is_a_cache_hit(pod):
+async def test_second_login_of_the_csi_provider_is_served_from_the_agent_cache(pod):
     await pod.check_csi_agent()

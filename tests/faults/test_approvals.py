@@ -120,7 +120,7 @@ def test_workers_with_cached_acls_enforce_a_new_control_group(tmp_path):
             assert unwrap(node, token) == 400
 
 
-def test_policy_that_an_older_release_stored_denies_during_the_upgrade_and_is_enforced_after_it(tmp_path):
+def test_control_group_stored_by_an_older_release_denies_during_the_upgrade_and_is_enforced_after_it(tmp_path):
     (tmp_path / "released").mkdir()
     with closing(Cluster(tmp_path / "cluster", 3, binary=unpack(tmp_path / "released", "64e7ff1"))) as cluster:
         cluster.patience = 120

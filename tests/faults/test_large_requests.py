@@ -150,7 +150,7 @@ def format_ssh_key(key):
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_the_largest_requests_of_each_engine_keep_the_leader_at_the_default_election_timeout(tmp_path: Path) -> None:
+def test_largest_requests_of_each_engine_cause_no_election_at_the_default_timeout(tmp_path: Path) -> None:
     requests = list(list_largest_requests())
     engines = engine_registry.BUILTIN.keys()
     assert engines <= {path.partition("/")[0] for path, _ in requests}

@@ -88,7 +88,7 @@ def assert_serves_secret(cluster, node):
     assert cluster.root(node, "GET", "kv/app").data == {"password": "hunter2"}
 
 
-def test_every_node_and_a_snapshot_open_with_the_new_seal(cluster, stack, tmp_path):
+def test_seal_change_after_a_lost_kms_unseals_every_node_and_a_restored_snapshot(cluster, stack, tmp_path):
     _, cluster.seal = start_transit_seal(stack)  # same kind, mount and key name: only the key differs
     leader, (first, second) = cluster.leader(), cluster.standbys()
     reload(cluster, leader)

@@ -115,7 +115,7 @@ def test_raft_nodes_wait_until_they_reach_all_others(cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
 @pytest.mark.parametrize("step", STEPS)
-def test_founder_that_is_killed_leaves_one_cluster(cluster, storage, step):
+def test_nodes_form_exactly_one_cluster_if_the_founder_is_killed(cluster, storage, step):
     founder, *others = cluster
     if storage == "raft":
         start_together(cluster, others)
@@ -130,7 +130,7 @@ def test_founder_that_is_killed_leaves_one_cluster(cluster, storage, step):
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["postgresql", "mysql"])
 @pytest.mark.parametrize("step", ["requests done", "log acquired"])
-def test_founder_that_is_cut_off_from_the_database_does_not_overwrite_its_successor(cluster, step):
+def test_founder_that_is_partitioned_from_the_database_does_not_overwrite_its_successor(cluster, step):
     founder, *others = cluster
     with ThreadPoolExecutor() as threads:
         starting = threads.submit(start_interrupted, cluster, founder, step, "SIGSTOP")
@@ -165,7 +165,7 @@ def test_founder_that_lost_its_disk_waits_for_its_cluster_and_rejoins(cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
-def test_emptied_node_rejoins_without_the_first_password(cluster, storage):
+def test_wiped_node_rejoins_without_the_initial_admin_password(cluster, storage):
     start_together(cluster, cluster)
     cluster_id = require_one_cluster(cluster)
     cluster.wait(lambda: storage != "raft" or len(cluster.voters()) == 3, "all nodes vote")

@@ -110,7 +110,7 @@ def test_watch_on_any_node_returns_after_a_write_restore_or_step_down(cluster: K
     assert read_results(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is no longer active; retry"}]
 
 
-def test_a_standby_sends_restores_to_the_active_node(cluster: KVCluster) -> None:
+def test_standby_redirects_a_restore_to_the_active_node(cluster: KVCluster) -> None:
     leader, standby = cluster.leader(), cluster.standbys()[0]
     archive = save(standby)
     response = standby.request("PUT", SNAPSHOT, archive)

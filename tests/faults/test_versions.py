@@ -75,7 +75,9 @@ def assert_restore_works(cluster: Cluster) -> None:
         assert all(cluster.root(other, "GET", f"kv/{node.name}").data == {"v": node.name} for other in cluster)
 
 
-def test_mixed_cluster_restores_and_rejects_old_nodes_after_the_upgrade(cluster: Cluster, released: Path) -> None:
+def test_mixed_version_cluster_restores_snapshots_and_rejects_old_nodes_after_the_upgrade(
+    cluster: Cluster, released: Path
+) -> None:
     join(cluster, BINARY)  # the leader is of the first release
     assert_restore_works(cluster)
     restart_with(cluster, cluster["n0"], BINARY)
@@ -89,7 +91,7 @@ def test_mixed_cluster_restores_and_rejects_old_nodes_after_the_upgrade(cluster:
         restart_with(cluster, cluster["n0"], released)
 
 
-def test_an_old_node_joins_while_not_all_are_upgraded(cluster: Cluster, released: Path) -> None:
+def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, released: Path) -> None:
     join(cluster, released)
     restart_with(cluster, cluster["n0"], BINARY)
     cluster.activate(cluster["n0"])

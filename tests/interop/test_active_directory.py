@@ -119,7 +119,7 @@ async def test_bindpass_written_after_a_reset_is_used_once_the_rotated_password_
         await node.request("update", "ldap/rotate-role/app")
 
 
-async def test_a_new_server_is_accepted_only_once_the_rotated_password_is_rejected(node, unit):
+async def test_url_change_is_accepted_only_after_the_rotated_password_stops_working(node, unit):
     await node.request("update", "ldap/rotate-root")
     servers = {"url": "ldaps://127.0.0.1,ldaps://127.0.0.1:1"}
     assert "still works" in str(await node.expect_error("update", "ldap/config", **servers, bindpass=PASSWORD))
@@ -140,7 +140,7 @@ async def test_a_checked_out_password_stops_working_at_check_in(node, unit):
 
 
 @pytest.mark.parametrize("change", ["none", "moved", "deleted"])
-async def test_revocation_deletes_the_account_wherever_it_is(node, unit, change):
+async def test_revocation_deletes_the_account_even_if_it_was_moved(node, unit, change):
     response = await issue_account(node, unit)
     name, dn = response.data["username"], response.data["distinguished_names"][0]
     assert await unit.controller.accepts(f"{name}@corp.test", response.data["password"])
@@ -177,7 +177,7 @@ async def test_rejected_rotations_cause_no_failed_login(node, unit):
 
 
 @pytest.mark.parametrize("form", ["implicit", "down-level", "canonical", "sid"])
-async def test_the_bind_account_is_found_under_every_name_that_binds(node, unit, form):
+async def test_bind_account_is_resolved_from_every_form_of_bind_name(node, unit, form):
     entry = await unit.read("vault")
     sid = entry.attributes["objectsid"][0]
     authorities = (int.from_bytes(sid[at : at + 4], "little") for at in range(8, len(sid), 4))
@@ -195,7 +195,7 @@ async def test_the_bind_account_is_found_under_every_name_that_binds(node, unit,
     assert (await unit.read("vault")).texts("pwdLastSet") != entry.texts("pwdLastSet")
 
 
-async def test_names_that_bind_only_on_windows_are_resolved(unit):
+async def test_bind_name_forms_that_only_windows_accepts_are_resolved(unit):
     guid = uuid.UUID(bytes_le=(await unit.read("vault")).attributes["objectguid"][0])
     async with unit.controller.connect() as admin:
         for name in (f"{{{guid}}}", f"Vault {unit.suffix}", f"vault/{unit.suffix}", unit.name("vault")):

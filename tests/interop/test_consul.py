@@ -77,7 +77,7 @@ async def test_a_service_that_the_agent_lost_is_registered_again(either_consul, 
     await registration.withdraw()
 
 
-def test_sessions_and_locks_follow_the_expected_contract(either_consul, name):
+def test_real_and_fake_consul_have_the_same_session_and_lock_behavior(either_consul, name):
     call, key = either_consul.call, f"kv/{name}/lock"
 
     def read():
@@ -123,7 +123,7 @@ def lead_with_vault(home, stanza):
         wait_until(lambda: request_json("GET", f"{address}/v1/sys/leader")[1].get("is_self"))
 
 
-def test_the_lock_passes_from_vault_to_our_nodes_and_back(consul, name, tmp_path):
+def test_consul_lock_passes_from_vault_to_strongroom_and_back(consul, name, tmp_path):
     agent = f'address = "{consul.address.removeprefix("http://")}"\ntoken = "{ADMIN_TOKEN}"\nservice = "{name}"'
     lock = f'ha_storage "consul" {{\n{agent}\npath = "{name}/"\n}}\n'
     stanzas = f'{lock}service_registration "consul" {{\n{agent}\n}}\n'.replace("{", "{{").replace("}", "}}")

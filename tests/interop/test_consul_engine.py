@@ -78,7 +78,7 @@ async def test_a_service_identity_keeps_its_datacenters(node, consul):
     [({"consul_policies": "leader-timeout"}, "leader-timeout"), ({"node_identities": "a:dc1"}, "NodeIdentities")],
     ids=["unknown policy", "unsupported identity"],
 )
-async def test_a_rejected_token_leaves_nothing(node, consul, role, reason):
+async def test_rejected_token_creation_leaves_no_token_in_consul(node, consul, role, reason):
     before = list_accessors(consul)
     await node.request("update", "consul/roles/app", **role)
     error = await node.expect_error("read", "consul/creds/app")

@@ -65,7 +65,7 @@ async def test_a_rotation_that_an_outage_interrupted_completes(node, run_sql, us
     assert fetch_rows(pooler, "SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
-async def test_a_wrong_password_is_not_an_outage(node, pooler):
+async def test_wrong_password_is_reported_as_a_rejection_and_not_as_an_outage(node, pooler):
     await connect(node, pooler.address, password="wrong", verify_connection=False)
     assert isinstance(await node.expect_error("read", "database/creds/readonly"), SystemRejected)
 

@@ -62,7 +62,7 @@ async def test_a_user_has_exactly_its_rules_until_its_lease_is_revoked(node, red
     assert await redis.list_added_users() == []
 
 
-async def test_a_role_without_rules_may_read_only(node, redis):
+async def test_role_without_acl_rules_creates_read_only_users(node, redis):
     await write_role(node, "")
     account = (await node.request("read", "database/creds/app")).data
     assert await redis.execute("GET", "any", **account) is None
@@ -93,7 +93,7 @@ async def test_caller_name_is_literal_in_an_acl_key_pattern(node, redis):
     assert await redis.list_added_users() == ["s-*"]
 
 
-async def test_an_invalid_rule_and_an_existing_name_change_nothing(node, redis):
+async def test_invalid_acl_rule_or_existing_username_creates_no_user(node, redis):
     await write_role(node, '["+nosuchcommand"]')
     assert "+nosuchcommand" in str(await node.expect_error("read", "database/creds/app"))
     await redis.execute("ACL", "SETUSER", "taken", "on", ">own", "+ping")
@@ -181,7 +181,7 @@ async def test_a_rotation_warns_if_a_restart_would_undo_it():
             await node.request("read", "database/creds/app")
 
 
-async def test_a_user_without_acl_save_can_revoke(node, redis):
+async def test_revocation_succeeds_without_permission_for_acl_save(node, redis):
     await redis.execute("ACL", "SETUSER", "strongroom", "-acl|save")
     await node.request("read", "database/creds/app")
     await revoke_all(node)

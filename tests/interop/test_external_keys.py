@@ -83,7 +83,7 @@ class TestSoftHSM(ExternalKeySuite):
         await node.request("update", f"{CONFIG}/keys/k", id="0x6b")
         assert "NoSuchToken" in str(await node.expect_error("patch", CONFIG, serial="other"))
 
-    async def test_rsa_key_encrypts_and_keeps_to_its_mechanism(self, node, hsm):
+    async def test_rsa_key_encrypts_and_is_restricted_to_its_configured_mechanism(self, node, hsm):
         keys = await register(node, hsm, "rsa")
         await node.request("patch", f"{CONFIG}/keys/k", rsa_oaep_hash="sha1", mechanism="rsa-pkcs-oaep")
         with pytest.raises(BadRequest, match="does not support this input"):
@@ -184,6 +184,6 @@ def test_hung_library_blocks_neither_other_requests_nor_shutdown(hanging_cluster
 
 
 @pytest.mark.slow
-def test_node_stops_although_its_idle_library_would_hang(hanging_cluster, tmp_path):
+def test_node_stops_although_its_idle_pkcs11_library_would_hang(hanging_cluster, tmp_path):
     (tmp_path / "hang").touch()
     assert hanging_cluster.stop(hanging_cluster.leader()) == 0

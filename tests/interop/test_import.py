@@ -65,7 +65,7 @@ class TestVault(ImportSuite):
         ):
             assert target.get(path) is not None
 
-    def test_a_source_that_ignores_the_namespace_is_not_imported(self, source, target, tmp_path):
+    def test_import_fails_if_the_source_lacks_the_requested_namespace(self, source, target, tmp_path):
         code, _, err = Importer(source, target, tmp_path).run_text("-yes", "-from-namespace=team")
         assert (code, "does not have the namespace team" in err) == (1, True)
 

@@ -106,7 +106,7 @@ async def test_an_injected_agent_and_the_csi_provider_log_in(either_mount, clust
     await pod.check_csi_agent()
 
 
-def test_the_audience_is_checked(either_mount, cluster, namespace):
+def test_login_requires_the_audience_of_the_role(either_mount, cluster, namespace):
     either_mount.write("role/web", audience="vault")
     assert either_mount.log_in(cluster.create_account(namespace, "web"))[0] == 403
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts/web/token"

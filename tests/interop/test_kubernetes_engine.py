@@ -50,7 +50,7 @@ async def test_a_token_has_exactly_the_permissions_of_its_role_until_revocation(
     assert list(list_objects(cluster, namespace)) == (["roles/pods"] if kind == "existing" else [])
 
 
-async def test_a_missing_permission_is_named_and_leaves_nothing(node, cluster, namespace):
+async def test_missing_permission_is_reported_by_name_and_leaves_no_objects(node, cluster, namespace):
     await node.request("update", "k8s/config", service_account_jwt=cluster.create_account(namespace, "weak"))
     await node.request("update", "k8s/roles/app", generated_role_rules="", kubernetes_role_name="pods")
     for verb in ("create", "delete"):
@@ -76,7 +76,7 @@ def test_next_active_node_revokes_the_credentials_that_a_killed_one_issued(clust
         wait_until(lambda: not list_objects(cluster, namespace) and not list_allowed(cluster, namespace, token))
 
 
-def test_the_manual_runs_as_printed(cluster, config, tmp_path):
+def test_manual_examples_run_as_printed(cluster, config, tmp_path):
     cluster.create("/api/v1/namespaces", "shop")
     (tmp_path / "cluster-ca.pem").write_text(cluster.ca_pem)
     (tmp_path / "engine-token").write_text(config["service_account_jwt"] + "\n")

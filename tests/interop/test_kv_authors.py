@@ -65,7 +65,7 @@ def record_authors(server, program) -> list:
     return json.loads(json.dumps(observed).replace(ann["entity_id"], "ENTITY"))
 
 
-def test_authors_and_exclude_deleted_equal_vaults():
+def test_version_authors_and_exclude_deleted_match_vault():
     vault = find_program("vault", "vault")
     with running_dev({"CHECKPOINT_DISABLE": "1"}, vault) as reference, running_dev() as server:
         assert record_authors(server, BINARY) == record_authors(reference, vault)

@@ -65,7 +65,7 @@ async def test_the_next_active_node_revokes_the_credentials_that_a_killed_one_is
         assert tree.dn(username) not in entries["team"].texts("member")
 
 
-def test_terraform_changes_the_url_if_it_sends_the_password_again(dev_server, tmp_path):
+def test_terraform_changes_the_url_only_together_with_the_bind_password(dev_server, tmp_path):
     (tmp_path / "main.tf").write_text(TERRAFORM)
     terraform = Terraform.initialize(tmp_path, {"VAULT_ADDR": dev_server.address, "VAULT_TOKEN": dev_server.token})
     terraform.variables = {"port": 1, "password_version": 1}

@@ -82,7 +82,7 @@ def running_semisync_pair(kind: str) -> Iterator[tuple[MySQLServer, MySQLServer,
 
 
 @pytest.mark.parametrize("kind", SERVERS)
-async def test_a_semisynchronous_primary_without_its_replica_serves_nothing(tmp_path, kind):
+async def test_semisynchronous_primary_without_its_replica_serves_no_request(tmp_path, kind):
     with running_semisync_pair(kind) as (primary, replica, prefix):
         nodes = DatabaseHarness(tmp_path, primary.url)
         try:

@@ -9,7 +9,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("name", DATABASES)
-def test_namespaces_work_on_a_database(name, tmp_path):
+def test_namespace_suite_passes_on_database_storage(name, tmp_path):
     with (
         running_database(name) as database,
         running_database_cluster(tmp_path, database.url, binary=write_workers_only_command(tmp_path)) as cluster,

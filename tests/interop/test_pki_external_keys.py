@@ -55,7 +55,9 @@ def paused(server):
     indirect=["hsm"],
     ids=["softhsm", "transit", "transit-mldsa"],
 )
-async def test_openssl_verifies_what_every_node_signs_also_after_a_failover(hsm, cluster, hierarchy, kinds):
+async def test_openssl_verifies_certificates_from_every_node_before_and_after_a_failover(
+    hsm, cluster, hierarchy, kinds
+):
     await hierarchy.create_external(hsm, *kinds)
     await hierarchy.api.write("issuing/roles/unstored", allow_any_name=True, key_type="ec", ttl="1h", no_store=True)
     for node in cluster:  # a standby signs these itself

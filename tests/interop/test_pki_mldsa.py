@@ -52,14 +52,14 @@ async def test_openssl_verifies_chains_crls_and_ocsp_responses(ours, openssl, tm
     await hierarchy.check()
 
 
-async def test_openbao_signs_our_intermediate(ours, theirs, openssl, tmp_path):
+async def test_openbao_root_signs_a_strongroom_intermediate(ours, theirs, openssl, tmp_path):
     hierarchy = Hierarchy(ours, tmp_path, openssl, root_api=theirs)
     await hierarchy.mount()
     await hierarchy.create("internal", mldsa(87), mldsa(65), mldsa(44))
     await hierarchy.check()
 
 
-async def test_we_sign_an_intermediate_of_openbao(ours, theirs, openssl, tmp_path):
+async def test_strongroom_root_signs_an_openbao_intermediate(ours, theirs, openssl, tmp_path):
     hierarchy = Hierarchy(theirs, tmp_path, openssl, root_api=ours)
     await hierarchy.mount()
     await hierarchy.create("internal", mldsa(65), mldsa(87), mldsa(44))

@@ -15,7 +15,7 @@ from cluster.database.test_snapshots import *  # noqa: F403
 from cluster.database.test_store import *  # noqa: F403
 from cluster.postgresql.conftest import database_server
 from cluster.postgresql.test_database import (
-    test_no_function_or_operator_of_another_user_is_called,
+    test_queries_never_call_a_function_or_operator_that_shadows_pg_catalog,
     test_response_with_a_warning_is_treated_as_unreachable,
 )
 from node.storages.test_database import test_three_nodes_on_one_database_replicate_back_up_and_fail_over

@@ -58,7 +58,7 @@ class TestPKCS11(SealSuite):
         return rotate_key
 
 
-async def test_the_key_type_selects_the_mechanism_and_an_id_selects_the_key(hsm):
+async def test_key_type_selects_the_mechanism_and_key_id_selects_the_key(hsm):
     slot = pkcs11.lib(hsm.library).get_token(token_label="seal").slot.slot_id
     for number, mechanism in enumerate(("aes", "OAEP"), 1):
         hsm.add_key(mechanism, id=bytes([number]))
@@ -66,7 +66,7 @@ async def test_the_key_type_selects_the_mechanism_and_an_id_selects_the_key(hsm)
         assert (await seal.unwrap(await seal.wrap(KEY))).reveal() == KEY
 
 
-async def test_a_missing_key_and_an_unsupported_hash_name_their_settings(hsm):
+async def test_errors_for_a_missing_key_and_an_unsupported_hash_name_the_setting(hsm):
     with pytest.raises(SealRefused, match="key_label"):
         await hsm.create_seal(key_label="absent").wrap(KEY)
     with pytest.raises(SealRefused, match="rsa_oaep_hash"):

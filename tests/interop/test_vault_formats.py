@@ -73,7 +73,7 @@ def test_restored_key_keeps_its_type_and_material(clients, source_name, target_n
         assert call(target, f"verify/{name}", input=INPUT, signature=signature, **context)["valid"]
 
 
-def test_audit_log_of_vault_is_appended_to_wherever_it_was_rotated(clients, tmp_path):
+def test_audit_log_of_vault_is_accepted_whichever_record_it_starts_with(clients, tmp_path):
     vault = clients["vault"]
     vault.sys.enable_audit_device("file", options={"file_path": str(tmp_path / "vault.log")})
     vault.sys.list_mounted_secrets_engines()

@@ -11,7 +11,7 @@ from support.servers.server import clean_environment, running_production
 pytestmark = pytest.mark.interop
 
 
-def test_key_shares_and_unseal_work_with_auto_unseal(tmp_path):
+def test_vault_cli_initializes_with_key_shares_and_unseals_a_server_with_auto_unseal(tmp_path):
     with running_production(tmp_path, STATIC_SEAL.format(key="11" * 32)) as server:
 
         def vault(*arguments, token=""):

@@ -84,7 +84,7 @@ def cas(tmp_path_factory):
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_verification_mode_and_trusted_cas(case, cas, monkeypatch):
+def test_each_client_context_has_the_expected_verification_mode_and_trusted_cas(case, cas, monkeypatch):
     create, verification, trusted = CASES[case]
     monkeypatch.setenv("SSL_CERT_FILE", cas["system"].file)
     context = create(cas["own"])
@@ -95,7 +95,7 @@ def test_verification_mode_and_trusted_cas(case, cas, monkeypatch):
         assert context.minimum_version == ssl.TLSVersion.TLSv1_2
 
 
-def test_ldap_keeps_its_configured_versions():
+def test_ldap_context_uses_the_configured_tls_versions():
     assert (
         LDAPSettings(tls_min_version="tls13", tls_max_version="tls13").tls().minimum_version == ssl.TLSVersion.TLSv1_3
     )

@@ -37,7 +37,7 @@ def test_a_later_commit_has_a_higher_version(tmp_path, source):
     assert Version("0.2.20261227000000") < Version(RELEASE) < Version(first) < Version(compute_version(tmp_path))
 
 
-def test_only_the_source_of_the_release_has_its_version(tmp_path, source, monkeypatch):
+def test_only_the_unmodified_release_source_has_the_release_version(tmp_path, source, monkeypatch):
     monkeypatch.setattr(build_version, "RELEASE_SOURCE_SHA256", build_version.hash_source(tmp_path))
     assert compute_version(tmp_path) == RELEASE
     commit(tmp_path, "2027-01-02T03:04:05Z")

@@ -27,7 +27,7 @@ def uv_lock() -> dict[str, str]:
     return {package["name"]: package["version"] for package in packages if package["name"] != "strongroom"}
 
 
-def test_the_two_forms_of_the_lock_agree() -> None:
+def test_requirements_lock_files_agree_with_uv_lock() -> None:
     assert requirements("requirements/dev.lock") | requirements("requirements/site.lock") == uv_lock()
     for name in LOCKS:
         assert requirements(name).items() <= uv_lock().items()

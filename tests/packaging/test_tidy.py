@@ -134,7 +134,7 @@ def test_every_package_is_typed() -> None:
 
 
 @pytest.mark.integration
-def test_packages_without_tests_do_not_grow() -> None:
+def test_list_of_untested_packages_only_shrinks() -> None:
     """A package is tested in its mirror folder, or by any test that imports from it. The list of others may only shrink."""
     texts = "\n".join(path.read_text() for path in files("*.py", below=PROJECT / "tests"))
     untested = set()
@@ -179,7 +179,7 @@ DOCUMENTS = sorted(path for path in files("*.md") if path.name != "KNOWN.md")
 
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=shown)
-def test_documents_name_targets_that_exist(document: Path) -> None:
+def test_documents_mention_only_make_targets_that_exist(document: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (PROJECT / "Makefile").read_text(), re.MULTILINE))
     named = set(re.findall(r"(?:`|^\s*)make ([a-z-]+)", document.read_text(), re.MULTILINE))
     assert not named - targets
@@ -216,7 +216,7 @@ def test_manual_does_not_exceed_the_word_limit() -> None:
     assert words.total() <= MANUAL_WORDS_MAX, f"shorten the manual; its longest pages are {words.most_common(5)}"
 
 
-def test_readme_begins_with_the_two_commands() -> None:
+def test_readme_shows_make_demo_and_make_test_on_its_first_screen() -> None:
     first_screen = "\n".join((PROJECT / "README.md").read_text().splitlines()[:24])
     assert "make demo" in first_screen
     assert "make test" in first_screen

@@ -86,6 +86,6 @@ def test_every_tutorial_has_a_test():
 
 
 @pytest.mark.parametrize("step", [Step("false\necho done\n"), Step("echo one two\n", "one ... three")])
-def test_a_failing_command_or_different_output_fails_the_page(tmp_path, step):
+def test_tutorial_check_fails_on_a_failing_command_or_different_output(tmp_path, step):
     with pytest.raises(AssertionError):
         run_steps([step], tmp_path, {})

@@ -30,6 +30,6 @@ class IgnoresUnreachableNodes(FounderElection):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("election_type", [IgnoresOtherCandidates, IgnoresUnreachableNodes])
-def test_simulator_finds_a_second_cluster_with_a_weaker_election(election_type):
+def test_simulator_detects_a_second_cluster_if_the_founder_election_is_weakened(election_type):
     with pytest.raises(Violation, match="second cluster"):
         run_schedules(range(20_000), election_type)

@@ -20,7 +20,7 @@ def list_navigation(source):
     return build_navigation(source, list(source.rglob("*.md")))
 
 
-def test_links_follow_their_pages_and_links_to_the_source_become_text(tmp_path):
+def test_links_are_rewritten_for_moved_pages_and_links_to_source_files_become_text(tmp_path):
     code = "`[x](absent.md)`\n\n```\n[x](absent.md)\n```\n[web](https://example.com/a.md) [here](#a)"
     pages = {
         "docs/a.md": f"[`b`](../deploy/b.md#top), [the code](../main.py), [main.py](../main.py) {code}",
@@ -39,7 +39,7 @@ def test_link_to_a_missing_file_fails_the_build(tmp_path):
         stage(tmp_path, {"docs/a.md": "[code](../absent.py)"})
 
 
-def test_navigation_follows_the_first_page_and_omits_decision_records(tmp_path):
+def test_navigation_is_built_from_the_index_page_and_omits_decision_records(tmp_path):
     index = "# Manual\n## One\n| Task | Pages |\n| Plan | [x](a.md), [y](b/README.md) |\n## Two\n- [z](b/d.md), [why](adr/1.md)"
     titles = {"a": "`A`", "b/README": "B", "b/c": "C", "b/d": "D", "adr/1": "Why"}
     source = stage(

@@ -48,13 +48,13 @@ def resolve(text):
 
 
 @pytest.mark.parametrize(("text", "parameters"), (LIBPQ | PGX).items())
-def test_parameters_are_parsed_as_the_drivers_do(text, parameters):
+def test_parameters_are_parsed_as_by_libpq_and_pgx(text, parameters):
     assert parse_parameters(text) == parameters
 
 
 @pytest.mark.integration
 @given(values, values, values)
-def test_any_character_survives_in_any_component(user, password, dbname):
+def test_any_character_round_trips_in_user_password_and_dbname(user, password, dbname):
     expected = {"user": user, "password": password, "dbname": dbname}
     escaped = {name: quote(value, safe="") for name, value in expected.items()}
     quoted = {name: value.replace("\\", "\\\\").replace("'", "\\'") for name, value in expected.items()}

@@ -35,7 +35,7 @@ async def test_each_scope_has_its_own_keys_and_generations(barrier):
     assert first.generation("policy") not in generations
 
 
-async def test_hook_sees_size_changes_of_tenant_writes_including_those_in_flight(barrier):
+async def test_write_hook_receives_size_changes_of_tenant_writes_including_those_in_flight(barrier):
     size_changes = []
     barrier.add_tenant_write_hook(lambda tx: size_changes.append(tx.list_size_changes()))
     for key, value, should_commit in (

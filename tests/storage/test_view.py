@@ -237,7 +237,9 @@ async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
 @pytest.mark.parametrize(
     ("method", "arguments"), [("size_of", ()), ("count", ()), ("list_changes", (None,)), ("table", (bytes, {}))]
 )
-async def test_metadata_is_not_readable_while_sealed(vault: Any, method: str, arguments: tuple) -> None:
+async def test_sizes_counts_and_changes_are_not_readable_while_sealed(
+    vault: Any, method: str, arguments: tuple
+) -> None:
     vault.barrier.seal()
     with pytest.raises(BarrierSealed):
         getattr(vault.barrier.root_view, method)("a", *arguments)

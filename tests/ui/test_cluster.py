@@ -72,7 +72,7 @@ def test_the_page_follows_a_failover_with_postgresql(open_tab, tmp_path):
         tab.page.close()
 
 
-def test_snapshots_and_audit_entries_are_shown_and_their_commands_work(open_tab, cluster, tmp_path):
+def test_snapshots_and_audit_entries_are_shown_and_their_copied_commands_work(open_tab, cluster, tmp_path):
     api = API(cluster.standbys()[0].address, cluster.token)
     api.write("sys/storage/raft/snapshot-auto/config/daily", **SCHEDULE)
     api.write("sys/audit/file", type="file", options={"file_path": f"{cluster.folder}/audit.log"})

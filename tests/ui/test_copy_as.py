@@ -35,7 +35,7 @@ def run(api, tmp_path):
 
 
 @pytest.mark.parametrize("route", limit_cases(READS, 3))
-def test_the_commands_return_what_the_page_shows(tab, api, run, route):
+def test_copied_commands_return_what_the_page_shows(tab, api, run, route):
     tab.go(route)
     assert READS[route] in tab.page.evaluate(READ_PAGE)
     cli, curl, rule = copy_as(tab)
@@ -56,7 +56,7 @@ def test_form_is_copied_as_a_command_with_the_entered_values(tab, api, run):
         assert data["expiration"] - data["not_before"] == pytest.approx(5430, abs=1)
 
 
-def test_a_secret_is_left_out_and_read_from_standard_input(tab, api, run):
+def test_copied_command_omits_the_secret_and_reads_it_from_standard_input(tab, api, run):
     mount = api.mount("kv-v2")
     tab.go(f"{mount}/it's here?view=edit")
     tab.fill("Key 1", "password")

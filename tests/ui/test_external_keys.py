@@ -18,7 +18,7 @@ def test_forms_have_the_fields_that_the_providers_declare(tab):
             assert shown == {key: (field.required, field.secret) for key, field in declared.items()}
 
 
-def test_key_is_registered_granted_and_withdrawn_in_a_namespace(tab, api):
+def test_external_key_is_registered_granted_and_its_grant_removed_in_a_namespace(tab, api):
     hsm, namespace, main = api.mount("transit"), unique("keys"), tab.page.locator("main")
     api.write(f"{hsm}/keys/ca", type="ecdsa-p256")
     token = api.create_token(f'path "{hsm}/*" {{ capabilities = ["read", "update"] }}')

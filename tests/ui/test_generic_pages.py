@@ -101,7 +101,7 @@ def test_a_sync_destination_is_created_and_read_without_its_secret(tab, api):
     assert api.send("DELETE", f"{folder}/{name}")[0] == 204
 
 
-def test_an_unknown_engine_has_all_five_page_types(tab, api):
+def test_engine_without_handwritten_pages_is_fully_usable_through_generated_pages(tab, api):
     mount, main = unique("notes"), tab.page.locator("main")
     tab.go("sys/mounts")
     main.get_by_role("link", name="notes").click()
@@ -223,7 +223,7 @@ def test_transit_encodes_and_decodes_base64(tab):
     expect(tab.page.locator("main dd pre")).to_have_text("Grüße")
 
 
-def test_a_picker_marks_a_missing_policy_and_works_with_the_keyboard(open_tab, server, api):
+def test_policy_picker_flags_a_missing_policy_and_works_with_the_keyboard(open_tab, server, api):
     mount, tab = unique("staff"), open_tab(bypass_csp=True)
     api.write(f"sys/auth/{mount}", type="userpass")
     tab.log_in(server.token, f"auth/{mount}/users/{{username}}?view=all")

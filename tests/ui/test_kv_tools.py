@@ -47,12 +47,12 @@ def test_an_exported_dotenv_file_runs_no_command_and_adds_no_variable(tab, tmp_p
     assert not (tmp_path / "injected").exists()
 
 
-def test_exported_yaml_means_the_same_to_pyyaml(tab):
+def test_exported_yaml_round_trips_through_pyyaml(tab):
     data = {**HOSTILE_VALUES, "on": "no", "1": "0x1F", "a: b\n#": "!!python/none", "nested": {"n": [1, None, True]}}
     assert yaml.safe_load(export(tab, "yaml", data)) == data
 
 
-def test_a_pasted_file_and_a_generated_value_leave_other_keys_as_they_are(tab, api):
+def test_pasting_a_file_and_generating_a_value_leave_other_keys_unchanged(tab, api):
     mount, policy = api.mount("kv-v2"), unique("digits")
     api.write(f"sys/policies/password/{policy}", policy='length = 9\nrule "charset" { charset = "0123456789" }')
     api.write(f"{mount}/data/app", data={"a": "old", "pool": 10, "pin": ""})
@@ -78,7 +78,7 @@ def test_a_pasted_file_and_a_generated_value_leave_other_keys_as_they_are(tab, a
     assert (len(data["pin"]), data["pin"].isdigit()) == (9, True)
 
 
-def test_a_selection_is_moved_only_after_its_plan(tab, api):
+def test_selected_secrets_are_moved_only_after_the_plan_is_confirmed(tab, api):
     mount, policy = api.mount("kv-v2"), unique("reader")
     api.write_many([f"{mount}/data/{name}" for name in ("a", "sub/b", "c")], data={"k": "v"})
     api.write(f"sys/policies/acl/{policy}", policy=f'path "{mount}/data/a" {{ capabilities = ["read"] }}')
@@ -95,7 +95,7 @@ def test_a_selection_is_moved_only_after_its_plan(tab, api):
     assert [name for name in ("a", "c", "new/a", "new/sub/b") if not api.read(f"{mount}/data/{name}")] == ["a"]
 
 
-def test_deleted_secrets_return_from_the_trash_and_from_an_earlier_time(tab, api):
+def test_deleted_secrets_are_restored_from_the_trash_and_by_undo_to_a_time(tab, api):
     mount = api.mount("kv-v2")
     api.write_many([f"{mount}/data/{name}" for name in ("a", "sub/b")], data={"k": "v"})
     created = datetime.now(UTC).timestamp()
@@ -127,7 +127,7 @@ def test_deleted_secrets_return_from_the_trash_and_from_an_earlier_time(tab, api
 
 
 @pytest.mark.parametrize("kind", ["kv-v1", "kv-v2"])
-def test_the_snippets_treat_names_as_text_and_the_python_one_reads_the_secret(tab, api, kind):
+def test_code_snippets_escape_names_and_the_python_snippet_reads_the_secret(tab, api, kind):
     mount, key = api.mount(kind), '"}}${x}\n\\'
     fields = {"data": {key: "snippet-value"}} if kind == "kv-v2" else {key: "snippet-value"}
     api.write(f"{mount}/{'data/' * (kind == 'kv-v2')}it's", **fields)
@@ -147,7 +147,7 @@ def test_the_snippets_treat_names_as_text_and_the_python_one_reads_the_secret(ta
     assert subprocess.check_output([sys.executable, "-c", program], env=environment) == b"snippet-value\n"
 
 
-def test_a_link_works_in_a_namespace_and_unwraps_only_shared_values(tab, open_tab, api):
+def test_share_link_works_in_a_namespace_and_unwraps_only_shared_values(tab, open_tab, api):
     name = unique("team")
     api.write(f"sys/namespaces/{name}")
     api.write(f"{name}/sys/policies/acl/none", policy="# nothing")

@@ -61,7 +61,7 @@ def test_login_page_is_small_and_accepts_a_token(open_tab, api):
     assert is_valid(api, token), "a token that the user typed must survive the logout"
 
 
-def test_a_dev_server_prints_the_url(server):
+def test_dev_server_prints_the_url_of_the_ui(server):
     assert f"The web UI is at {server.address}/ui/" in server.log
 
 
@@ -149,7 +149,7 @@ def test_ldap_login_shows_the_username(tab, api, slapd):
     expect(tab.page.get_by_role("banner")).to_contain_text("ann")
 
 
-def test_mfa_follows_the_password(tab, api, userpass):
+def test_mfa_passcode_is_requested_after_the_password(tab, api, userpass):
     entity = api.write(f"auth/{userpass}/login/ann", password="ann-pw")["auth"]["entity_id"]
     method = api.write("identity/mfa/method/totp", issuer="test")["data"]["method_id"]
     url = api.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)["data"]["url"]
@@ -192,7 +192,7 @@ def test_oidc_login_works_on_an_advertised_mount(open_tab, api):
         tab.page.context.close()  # its connections would keep the provider from stopping
 
 
-def test_our_provider_logs_a_user_in_and_redirects_only_to_the_client(open_tab, api, userpass):
+def test_built_in_oidc_provider_logs_a_user_in_and_redirects_only_to_the_client(open_tab, api, userpass):
     name, target = unique("wiki"), f"{api.address}/v1/sys/health"
     api.write(f"identity/oidc/client/{name}", redirect_uris=[target], assignments=["allow_all"])
     client = api.read(f"identity/oidc/client/{name}")
@@ -250,7 +250,7 @@ def test_a_tenant_logs_in_and_picks_a_namespace(open_tab, tenant):
     tab.check_accessibility()
 
 
-def test_a_token_opens_its_own_namespace_and_an_unknown_one_is_named(open_tab, api, tenant):
+def test_login_opens_the_namespace_of_the_token_and_an_unknown_namespace_is_reported(open_tab, api, tenant):
     tab = open_tab()
     tab.log_in(api.send("POST", f"{tenant}/auth/staff/login/ann", {"password": "ann-pw"})[1]["auth"]["client_token"])
     picker = tab.page.get_by_label("Namespace", exact=True)

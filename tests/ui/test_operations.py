@@ -46,7 +46,7 @@ def test_a_policy_author_previews_saves_and_undoes_the_rule_for_another_token(ta
     assert user.send("GET", "secret/data/team/db")[0] == 403
 
 
-def test_a_person_is_found_by_username_and_explained_with_the_policies_of_their_login(tab, api):
+def test_explain_page_finds_a_person_by_username_and_uses_the_policies_of_their_login(tab, api):
     name = unique("bob")
     api.write(f"sys/policies/acl/{name}", policy='path "secret/data/team/db" { capabilities = ["read"] }')
     api.write(f"auth/userpass/users/{name}", password="pw", token_policies=[name])

@@ -13,7 +13,7 @@ from support.samples.ui_people import create_person
 TOTP = "identity/mfa/method/totp"
 
 
-def test_adding_a_person_replaces_no_login_and_leaves_nothing_behind_if_it_fails(tab, api):
+def test_adding_a_person_overwrites_no_existing_user_and_is_rolled_back_if_it_fails(tab, api):
     name, group = unique("person"), unique("external")
     api.write("identity/group", name=group, type="external")
     tab.go("identity/entity")
@@ -117,7 +117,7 @@ def test_application_logs_in_without_the_agent_with_the_commands_on_the_page(tab
     assert (tmp_path / "unwrapped-id").stat().st_mode & 0o777 == 0o600
 
 
-def test_revoking_the_tokens_of_a_person_covers_later_logins_and_spares_other_people(tab, api):
+def test_revoking_the_tokens_of_a_person_includes_later_logins_and_no_other_people(tab, api):
     name = unique("leaver")
     entity, first_token = create_person(api, name, 'path "a" { capabilities = ["read"] }')
     _, other_token = create_person(api, unique("colleague"), 'path "a" { capabilities = ["read"] }')
@@ -175,7 +175,7 @@ def test_person_and_group_are_edited_and_deleted_after_their_effect_is_shown(tab
     assert api.read(f"identity/entity/id/{entity}") is api.read(f"auth/userpass/users/{name}") is None
 
 
-def test_job_and_its_rollback_stay_in_their_namespace_when_another_one_is_opened(tab, api):
+def test_multi_step_job_and_its_rollback_stay_in_their_namespace_when_another_one_is_opened(tab, api):
     first, second, held = api.create_namespace(), api.create_namespace(), []
     for client in (first, second):
         client.write("sys/auth/approle", type="approle")

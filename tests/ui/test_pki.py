@@ -12,7 +12,7 @@ def create_root(api, mount, **fields):
     return api.write(f"{mount}/root/generate/internal", common_name="Root", key_type="ec", ttl="400000h", **fields)
 
 
-def test_intermediate_is_signed_by_another_mount_or_elsewhere_in_a_namespace(tab, api):
+def test_intermediate_is_signed_by_another_mount_or_externally_in_a_namespace(tab, api):
     namespace, main = unique("pki"), tab.page.locator("main")
     api.write(f"sys/namespaces/{namespace}")
     api.write(f"{namespace}/sys/mounts/root", type="pki", config={"max_lease_ttl": "87600h"})

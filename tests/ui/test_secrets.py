@@ -150,7 +150,7 @@ def test_a_revealed_value_is_masked_again(open_tab, api):
         assert value.count() == 0
 
 
-def test_destroying_a_version_needs_its_name(tab, api):
+def test_destroying_a_version_requires_typing_the_secret_name(tab, api):
     mount = api.mount("kv-v2")
     api.write(f"{mount}/data/app", data={"a": "1"})
     tab.go(f"{mount}/app?view=history")
@@ -184,7 +184,7 @@ def test_secrets_that_a_segment_wildcard_grants_are_reachable_from_the_mount(tab
     tab.expect_text("1 key")
 
 
-def test_a_folder_in_a_namespace_links_to_the_paths_in_the_policies(tab, api):
+def test_unlistable_folder_in_a_namespace_links_to_the_paths_that_the_policies_grant(tab, api):
     name = unique("team")
     api.write(f"sys/namespaces/{name}")
     api.write(f"{name}/sys/mounts/apps", type="kv-v2")

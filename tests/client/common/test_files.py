@@ -9,7 +9,9 @@ import pytest
 from strongroom_client.common.files import write_atomically
 
 
-def test_a_full_disk_leaves_the_old_file_and_nothing_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_write_to_a_full_disk_keeps_the_old_file_and_leaves_no_temporary_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A leftover temporary file would hold part of a token or a policy."""
     path = tmp_path / "token"
     write_atomically(str(path), b"old", 0o640)

@@ -163,7 +163,7 @@ async def test_a_cancelled_request_does_not_leak_its_response_to_the_next_reques
     assert (await session.request("GET", "a")).json() == {"n": 2}
 
 
-async def test_a_long_poll_yields_chunks_and_fails_after_silence(scripted, session):
+async def test_long_poll_yields_chunks_and_times_out_when_the_stream_stalls(scripted, session):
     scripted.script("a", b"HTTP/1.1 103 X\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n \r\n")
     async with session.open_long_poll("a", {}, "", 30) as stream:
         assert await anext(stream) == b" "

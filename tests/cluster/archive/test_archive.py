@@ -111,7 +111,7 @@ def test_empty_store_can_be_archived():
     assert len(state) == contents.meta["size"]
 
 
-def test_writer_yields_empty_chunks_while_it_measures_the_state(monkeypatch):
+def test_writer_yields_empty_keepalive_chunks_while_it_computes_the_state_size(monkeypatch):
     from strongroom_cluster.archive import writer
 
     monkeypatch.setattr(writer, "_KEEPALIVE_INTERVAL_BYTES", 100)

@@ -72,7 +72,7 @@ async def test_append_queue_stopped_before_it_runs_exits():
 
 
 @pytest.mark.parametrize("failure", [DatabaseUnreachable, DatabaseRejected])
-async def test_append_that_keeps_failing_is_rejected_with_the_queued_ones(harness, monkeypatch, failure):
+async def test_repeatedly_failing_append_is_rejected_together_with_the_queued_proposals(harness, monkeypatch, failure):
     await harness.start("a")
     leader = await harness.leader()
     queued = []

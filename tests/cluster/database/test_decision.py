@@ -22,7 +22,7 @@ def test_leadership_cannot_be_acquired_while_the_lease_is_renewed():
 
 
 @pytest.mark.parametrize("silence", [LEASE_SECONDS + 0.1, -LEASE_SECONDS - 0.1])
-def test_lease_expires_whichever_way_the_clock_jumped(silence):
+def test_leader_lease_expires_after_a_forward_or_backward_clock_jump(silence):
     assert is_leadership_free(dataclasses.replace(HELD_ROW, silence_seconds=silence), 0.0)
 
 

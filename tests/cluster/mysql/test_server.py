@@ -67,7 +67,7 @@ def test_setting_that_can_lose_writes_is_reported(changes, name):
         ({"max_allowed_packet": "1048576"}, "max_allowed_packet"),
     ],
 )
-def test_a_server_that_cannot_keep_the_guarantees_is_rejected(changes, name):
+def test_unsupported_server_version_or_replication_mode_is_rejected(changes, name):
     with pytest.raises(DatabaseUnsupported, match=name):
         assess_server(SAFE | changes)
 

@@ -47,14 +47,16 @@ async def require_writable(harness: DatabaseHarness) -> None:
     assert await leader.log.read_index() >= index
 
 
-async def test_no_function_or_operator_of_another_user_is_called(harness: DatabaseHarness, postgres):
+async def test_queries_never_call_a_function_or_operator_that_shadows_pg_catalog(harness: DatabaseHarness, postgres):
     name = await create_database(postgres, SHADOWS)
     run_statements(postgres, f"ALTER DATABASE {name} SET search_path = public, trap, pg_catalog")
     harness.url = harness.url.replace("/app?", f"/{name}?")
     await require_writable(harness)
 
 
-async def test_tables_are_created_in_the_first_schema_and_found_in_any(harness: DatabaseHarness, postgres):
+async def test_tables_are_created_in_the_first_schema_of_the_search_path_and_found_in_any(
+    harness: DatabaseHarness, postgres
+):
     name = await create_database(postgres, 'CREATE SCHEMA "o\'dd {x}"; CREATE SCHEMA later')
     harness.url = harness.url.replace("/app?", f"/{name}?")
     run_statements(postgres, f'ALTER DATABASE {name} SET search_path = "o\'dd {{x}}", public')
@@ -142,7 +144,7 @@ async def test_durability_check_on_reads_needs_its_privilege_only_with_synchrono
         await harness.close()
 
 
-async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path, monkeypatch):
+async def test_server_certificate_is_verified_with_the_system_cas_unless_a_ca_file_is_set(tmp_path, monkeypatch):
     ca, other_ca = SampleCA(now=time.time()), SampleCA("Other", now=time.time())
     issued = ca.issue("db", names=[x509.DNSName("localhost")], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
     client = ca.issue(ADMIN)
@@ -180,7 +182,7 @@ async def test_the_system_cas_verify_the_server_unless_a_file_is_named(tmp_path,
             await log_in("sslmode=verify-full")
 
 
-async def test_a_node_of_the_first_release_with_this_storage_blocks_a_newer_format(
+async def test_connected_node_of_an_older_release_blocks_the_format_upgrade(
     isolated_harness,  # noqa: F811
     tmp_path,
     monkeypatch,

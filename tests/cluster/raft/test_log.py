@@ -43,7 +43,7 @@ async def test_stopped_log_serves_no_read_and_accepts_no_write(log):
 @pytest.mark.parametrize(
     "step", [lambda log: log.receive("b", wire.Vote(0)), lambda log: log._pump()], ids=["message", "pump"]
 )
-async def test_read_does_not_join_a_batch_that_the_core_may_have_sent(log, monkeypatch, step):
+async def test_read_does_not_join_a_read_index_batch_that_may_already_have_been_sent(log, monkeypatch, step):
     callbacks = []
     monkeypatch.setattr(type(log.core), "is_sole_leader", False)
     monkeypatch.setattr(log.core, "request_read_index", callbacks.append)

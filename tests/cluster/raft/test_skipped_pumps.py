@@ -63,7 +63,7 @@ def test_sole_voter_applies_a_synced_entry_before_it_writes_the_next():
     assert not leader.has_only_entries_to_write
 
 
-def test_sole_voter_with_a_full_disk_pumps_to_report_it():
+def test_sole_voter_with_a_full_disk_does_not_skip_the_raft_step():
     leader = PausedCluster(voters=1).leader
     propose(leader)
     leader.journal.is_full = True

@@ -57,7 +57,7 @@ def test_leader_that_stalls_for_thirty_seconds_is_replaced_once():
     assert {node.core.raft.term for node in world.nodes.values()} == {term + 1}
 
 
-def test_leader_steps_down_at_once_after_a_stall_that_was_too_long():
+def test_leader_steps_down_immediately_after_a_stall_beyond_the_tolerance():
     world, leader_node, followers = start_cluster()
     world._cut = {pair for node in followers for pair in ((leader_node.name, node.name), (node.name, leader_node.name))}
     leader_node.stall(STALL_SECONDS_MAX + 1)
@@ -126,7 +126,7 @@ def test_only_a_stall_notice_of_the_current_leader_postpones_an_election(sender)
     assert not follower.core.stalls.has_stalled_peer
 
 
-def test_nodes_that_stall_all_the_time_still_replace_a_paused_leader():
+def test_repeatedly_stalling_followers_still_replace_a_paused_leader():
     world, leader_node, followers = start_cluster()
     leader_node.stall(60, is_paused=True)
     for _ in range(100):

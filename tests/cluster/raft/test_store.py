@@ -201,7 +201,7 @@ NO_TICKS = RaftTimings(
 )  # fmt: skip
 
 
-async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(tmp_path, monkeypatch):
+async def test_requests_that_arrive_during_an_fsync_are_handled_before_its_entry_is_applied(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, NO_TICKS)
     store.bootstrap()
     await store.enter(None)
@@ -229,7 +229,7 @@ async def test_requests_that_arrive_during_a_sync_are_handled_before_the_apply(t
     await store.close()
 
 
-async def test_sole_voter_runs_the_core_once_for_a_write(tmp_path, monkeypatch):
+async def test_sole_voter_runs_one_raft_step_per_write(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, NO_TICKS)
     store.bootstrap()
     await store.enter(None)

@@ -34,7 +34,7 @@ def test_a_message_is_bound_to_its_link_and_direction(receiver, sender, directio
         receiver.open(sender.public, direction, MESSAGE)
 
 
-def test_a_third_site_cannot_claim_a_ciphertext_by_signing_it():
+def test_ciphertext_that_a_third_site_signed_as_its_own_is_rejected():
     claimed = MESSAGE[:-64].replace(EAST.public, OTHER.public)
     signature = Ed25519PrivateKey.from_private_bytes(OTHER_PRIVATE[32:]).sign(claimed)
     with pytest.raises(EnvelopeInvalid):

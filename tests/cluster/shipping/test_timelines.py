@@ -34,7 +34,7 @@ def test_position_matches_only_its_own_entry():
 
 
 @given(st.lists(st.sampled_from([b"", b"one", b"two"]), min_size=1, max_size=6), st.integers(0, 6))
-def test_a_position_identifies_the_last_write_however_the_entries_were_shipped(commands, split):
+def test_position_identifies_the_last_write_regardless_of_how_entries_are_batched(commands, split):
     log = [CommittedEntry(index, 2, command) for index, command in enumerate([b"first", *commands], 1)]
     position = Position("a").advance(log[:split]).advance(log[split:])
     write = [entry for entry in log if entry.command][-1]
@@ -50,7 +50,7 @@ def test_only_a_lossless_promotion_from_the_latest_timeline_is_a_switchover():
     assert not is_switchover([FIRST, Timeline(2, Position("a", 41), Position("a", 41))], [FIRST, PLANNED])
 
 
-def test_a_site_loses_everything_after_its_earliest_abandoned_entry():
+def test_surviving_position_is_before_the_earliest_abandoned_entry_of_a_site():
     assert find_surviving_position("a", [FIRST], [FIRST, FORCED]) == Position("a", 40)
     rival = Timeline(2, Position("a", 45), Position("a", 45), is_exact=False)
     assert find_surviving_position("a", [FIRST, rival], [FIRST, FORCED]) == Position("a", 40)

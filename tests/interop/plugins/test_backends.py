@@ -87,7 +87,7 @@ def test_request_reaches_the_plugin_without_the_token(server, mount):
     assert server.read(f"{mount}/echo/a?value=1")["input"] == {"value": "1"}
 
 
-def test_special_paths_need_no_token_or_sudo(server, mount):
+def test_unauthenticated_paths_need_no_token_and_root_paths_need_sudo(server, mount):
     reader, admin = (create_token(server, f"{mount}/echo/*", "read", *more) for more in ([], ["sudo"]))
     paths = ["public", "x/opened", "public/x", "admin", "admin/x", "admins"]
     statuses = [
@@ -115,7 +115,7 @@ def test_error_has_vaults_status_and_text(server, path, status, error):
     assert (response.status, response.body) == (status, {"errors": [error]})
 
 
-def test_raw_bodies_warnings_headers_and_wrapping(server, mount):
+def test_plugin_response_keeps_its_raw_body_warnings_headers_and_wrapping(server, mount):
     def read(name, headers=None):
         return server.request("GET", f"{mount}/result/{name}", None, headers)
 
@@ -201,7 +201,7 @@ def test_login_issues_a_token_that_the_plugin_renews(server, mount):
     assert "policies have changed" in response.errors
 
 
-def test_inline_login_reads_a_secret_and_has_a_leased_one_revoked(server, mount):
+def test_inline_login_reads_a_secret_but_is_denied_a_leased_one(server, mount):
     if server.product == "vault":
         pytest.skip("Vault has no inline authentication")
     server.write("sys/policies/acl/inline", policy='path "*" { capabilities = ["read"] }')
@@ -212,7 +212,7 @@ def test_inline_login_reads_a_secret_and_has_a_leased_one_revoked(server, mount)
     assert server.request("GET", f"{mount}/items/accounts/job").status == 404
 
 
-def test_login_is_rejected_or_limited(server, mount):
+def test_plugin_login_is_capped_by_the_mount_ttl_and_cannot_create_root_tokens(server, mount):
     def log_in_with(**fields):
         server.write(f"auth/{mount}/users/bob", **fields)
         return log_in(server, mount, "bob")
@@ -247,7 +247,7 @@ def test_mounts_share_a_process_only_with_multiplexing_and_never_their_storage(s
     assert server.read(f"{mount}/process")
 
 
-def test_periodic_function_runs(server, mount):
+def test_periodic_function_of_a_plugin_is_called(server, mount):
     wait_for(lambda: server.request("GET", f"{mount}/items/periodic").status == 200)
 
 

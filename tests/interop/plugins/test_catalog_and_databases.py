@@ -98,7 +98,7 @@ def test_catalog_has_versions_and_pins(server, tmp_path):
     assert server.get(pin) is server.get(f"{entry}?version=v1.9.0") is None
 
 
-def test_pin_is_deleted_although_the_version_of_a_connection_is_deregistered(server, tmp_path):
+def test_pin_can_be_deleted_although_a_connection_uses_a_deregistered_version(server, tmp_path):
     register(server, "unpinned", version="1")
     database = FileDatabase(server, tmp_path, "unpinned")
     server.post(f"{database.mount}/roles/web", db_name="one")
@@ -168,7 +168,7 @@ def test_root_and_static_credentials_are_rotated(server, database):
     assert server.get(f"{mount}/static-roles/missing") is None
 
 
-def test_users_get_keys_and_certificates(server, database):
+def test_plugin_creates_users_with_rsa_key_and_client_certificate_credentials(server, database):
     mount, ca = database.mount, SampleCA("Database CA", now=time.time(), days=90)
     server.post(f"{mount}/roles/key", db_name="one", credential_type="rsa_private_key")
     data = server.get(f"{mount}/creds/key")

@@ -63,7 +63,7 @@ def test_go_client_receives_its_secrets_until_its_token_is_revoked(server, tmp_p
 
 
 @pytest.mark.slow
-async def test_event_of_a_plugin_is_delivered_below_its_mount(server):
+async def test_plugin_event_is_delivered_with_its_path_prefixed_by_the_mount(server):
     server.register("secret", "emitter", build_plugin("events"))
     server.write("sys/mounts/emitter", type="emitter")
     async with subscribe(server.node.address, server.cluster.token, "test/*") as subscriber:

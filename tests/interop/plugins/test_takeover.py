@@ -25,7 +25,7 @@ def register(source, kind, name, command, **fields):
     source.post(f"sys/plugins/catalog/{kind}/{name}", command=command, sha256=sha256, **fields)
 
 
-def test_plugins_keep_their_data_logins_and_leases(tmp_path):
+def test_plugins_keep_their_data_logins_and_leases_after_the_takeover(tmp_path):
     (tmp_path / "plugins").mkdir()
     for name in ("secrets", "auth", "database"):
         shutil.copy(build_plugin(name), tmp_path / "plugins")

@@ -102,7 +102,7 @@ def instances(source):
     return reads, documents, auth, entry, source.get(entry)
 
 
-def test_nonce_role_tag_and_deny_list_still_apply(server, instances):
+def test_ec2_nonce_role_tag_and_deny_list_apply_after_the_takeover(server, instances):
     reads, documents, auth, entry, before = instances
     assert_carried(server, reads | {entry: before}, "creation_time", "expiration_time", "last_updated_time")
     assert server.get(entry)["expiration_time"][:19] == before["expiration_time"][:19]

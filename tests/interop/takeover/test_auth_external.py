@@ -256,5 +256,5 @@ def cloud_settings(source):
     return reads | write_all(source, "auth/gcp-defaults", {"config": {"custom_endpoint": {"api": endpoint}}})
 
 
-def test_okta_azure_and_gcp_settings_read_as_before(server, cloud_settings):
+def test_okta_azure_and_gcp_settings_are_unchanged_by_the_takeover(server, cloud_settings):
     assert_carried(server, cloud_settings)

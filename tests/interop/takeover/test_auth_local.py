@@ -89,7 +89,7 @@ def test_secret_id_keeps_its_accessor_expiry_and_remaining_uses(server, approles
         ("web", "destroyed", 400),
     ],
 )
-def test_secret_id_works_only_where_it_did_before(server, approles, role_id, secret_id, status):
+def test_secret_id_keeps_its_restrictions_after_the_takeover(server, approles, role_id, secret_id, status):
     assert try_login(server, "auth/apps/login", role_id=role_id, secret_id=secret_id) == status
 
 

@@ -22,6 +22,6 @@ def configurations(source):
     return {path: source.get(path) for path in ("cloud-azure/config", "cloud-gcp/config")}
 
 
-def test_reads_return_what_they_did_before(server, configurations):
+def test_cloud_engine_reads_are_unchanged_by_the_takeover(server, configurations):
     assert_same_reads(server, configurations)
     assert server.list_omitted("cloud-") == {}

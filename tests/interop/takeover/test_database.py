@@ -96,7 +96,7 @@ def database(source):
     return SimpleNamespace(postgres=postgres, leases=leases, reads={path: source.get(path) for path in paths})
 
 
-def test_reads_return_what_they_did_before(server, database):
+def test_database_reads_are_unchanged_by_the_takeover(server, database):
     assert_same_reads(server, database.reads, ignored={"ttl"})
     assert server.list_omitted("db/config") == {}
 
@@ -108,7 +108,7 @@ def test_static_roles_keep_their_passwords_and_schedules(server, database):
         assert can_log_in(database.postgres, credentials)
 
 
-def test_users_are_created_with_the_root_password_that_only_vault_knew(server, database):
+def test_users_are_created_with_the_root_password_that_vault_rotated(server, database):
     assert not can_log_in(database.postgres, {"username": "manager", "password": "first"})
     credentials = server.get("db/creds/app")
     assert credentials["username"].startswith("old-app-")

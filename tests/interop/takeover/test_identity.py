@@ -93,7 +93,7 @@ def people(source):
     return ids, read_all(source, *paths, "entity/name/ann", "group/name/child")
 
 
-def test_entities_groups_and_aliases_read_as_before(server, people):
+def test_entities_groups_and_aliases_are_unchanged_by_the_takeover(server, people):
     assert_unchanged(server, people[1])
     assert server.list_omitted("identity/") == {}
 
@@ -205,7 +205,7 @@ def provider(source):
     return tokens, read_all(source, *(f"oidc/{path}" for path in (*paths, "provider/default")))
 
 
-def test_mfa_settings_read_as_before_and_a_seed_keeps_its_own_settings(server, factors):
+def test_mfa_settings_are_unchanged_and_a_totp_seed_keeps_its_own_settings(server, factors):
     method_id, key, entity_id, reads = factors
     assert_unchanged(server, reads)
     requirement = log_in(server, "factors", "ann")["mfa_requirement"]
@@ -239,7 +239,7 @@ def test_identity_tokens_verify_across_a_rotation(server, provider):
     assert all(server.post("identity/oidc/introspect", token=token)["active"] for token in tokens + new_tokens)
 
 
-def test_client_logs_a_user_in_with_its_old_secret(server, provider):
+def test_oidc_client_logs_a_user_in_with_its_carried_client_secret(server, provider):
     client = provider[1]["oidc/client/app"]
     login = log_in(server, "oidc-users", "ann")
     query = {"client_id": client["client_id"], "redirect_uri": CALLBACK, "response_type": "code", "state": "s"}

@@ -27,7 +27,7 @@ def secrets(source):
     return {path: source.get(path) for path in paths}
 
 
-def test_reads_return_what_they_did_before(server, secrets):
+def test_kv_reads_are_unchanged_by_the_takeover(server, secrets):
     for path, before in secrets.items():
         after = server.get(path)
         for name in before.keys() & after.keys() - {"metadata", "modified", "version"}:

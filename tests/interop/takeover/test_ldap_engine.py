@@ -49,7 +49,7 @@ def test_static_role_keeps_its_password_and_schedule(server, directory):
     assert accepts(directory.tree, "app", credentials["password"])
 
 
-def test_accounts_are_created_with_the_bind_password_that_only_vault_knew(server, directory):
+def test_accounts_are_created_with_the_bind_password_that_vault_rotated(server, directory):
     assert not accepts(directory.tree, "vault", MANAGER_PASSWORD)
     credentials = server.get("dir/creds/app")
     assert len(credentials["password"]) == 40

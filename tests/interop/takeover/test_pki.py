@@ -141,13 +141,13 @@ def hierarchy(source):
     )
 
 
-def test_reads_return_what_they_did_before(server, hierarchy):
+def test_pki_reads_are_unchanged_by_the_takeover(server, hierarchy):
     assert_identical_reads(server, hierarchy.reads)
     assert set(hierarchy.serials) <= set(server.list("pki/certs")["keys"])
     assert server.list_omitted("pki/") == {}
 
 
-def test_old_ca_issues_within_its_restrictions(server, hierarchy):
+def test_carried_ca_issues_only_within_its_restrictions(server, hierarchy):
     issued, old = issue(server, "pki/issue/web"), hierarchy.issued["valid"]
     assert issued["ca_chain"] == old["ca_chain"]
     load_certificate(issued).verify_directly_issued_by(x509.load_pem_x509_certificate(old["issuing_ca"].encode()))

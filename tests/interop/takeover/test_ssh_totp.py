@@ -53,14 +53,14 @@ def ssh(source):
     return {"reads": record_reads(source, "ssh", paths), "otps": otps}
 
 
-def test_ssh_reads_return_what_they_did_before(server, ssh):
+def test_ssh_reads_are_unchanged_by_the_takeover(server, ssh):
     reads = dict(ssh["reads"])
     assert_identical_reads(server, {"ssh/config/ca": reads.pop("ssh/config/ca")}, ignored=("issuer_id",))
     assert_identical_reads(server, reads)
     assert server.list_omitted("ssh/") == {}
 
 
-def test_old_ca_signs_within_the_limits_of_the_role(server, ssh):
+def test_carried_ca_signs_only_within_the_limits_of_the_role(server, ssh):
     key = ed25519.Ed25519PrivateKey.generate().public_key()
     public = key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
     signed = server.post("ssh/sign/full", public_key=public, valid_principals="bob")["data"]["signed_key"]

@@ -42,7 +42,7 @@ def settings(source):
     return {path: source.get(path) for path in paths}, source.call("GET", "sys/health")
 
 
-def test_settings_read_as_before_and_the_cluster_keeps_its_name_and_id(server, settings):
+def test_settings_cluster_name_and_cluster_id_are_unchanged_by_the_takeover(server, settings):
     reads, health = settings
     for path, before in reads.items():
         after = server.get(path)

@@ -154,7 +154,7 @@ def test_oidc_access_token_works_only_at_the_userinfo_of_its_provider(server, ac
     assert not is_valid(server, token)
 
 
-def test_every_kind_of_token_looks_up_as_before(server, tokens):
+def test_lookup_of_every_kind_of_token_is_unchanged_by_the_takeover(server, tokens):
     for kind, token in tokens["held"].items():
         assert describe(server, token) == tokens["lookups"][kind], kind
     assert server.get("auth/token/roles/tokens-role") == tokens["role"]
@@ -162,7 +162,7 @@ def test_every_kind_of_token_looks_up_as_before(server, tokens):
         assert server.list_omitted(prefix) == {}
 
 
-def test_accessors_and_capabilities_find_the_tokens(server, tokens):
+def test_carried_tokens_work_with_accessor_and_capabilities_endpoints(server, tokens):
     accessor = tokens["lookups"]["plain"]["accessor"]
     assert accessor in server.list("auth/token/accessors")["keys"]
     assert server.post("auth/token/lookup-accessor", accessor=accessor)["data"]["meta"] == {"a": "b"}
@@ -170,7 +170,7 @@ def test_accessors_and_capabilities_find_the_tokens(server, tokens):
         assert "sudo" in server.post("sys/capabilities", token=tokens["held"][kind], path="a")["data"]["a"]
 
 
-def test_limits_of_tokens_still_apply(server, tokens):
+def test_use_cidr_and_ttl_limits_of_carried_tokens_still_apply(server, tokens):
     held = tokens["spare"]
     assert [is_valid(server, held["two_uses"]) for _ in range(3)] == [True, True, False]
     assert not is_valid(server, held["remote"])
@@ -203,7 +203,7 @@ def test_revoking_a_parent_revokes_old_and_new_children_batch_tokens_and_leases(
     assert retry(lambda: all(server.status("POST", "sys/leases/lookup", lease_id=name) == 400 for name in leases))
 
 
-def test_token_of_a_namespace_does_not_reach_its_parents(server, tokens):
+def test_namespace_token_is_denied_in_ancestor_namespaces(server, tokens):
     for kind in ("plain", "batch"):
         assert server.with_token(tokens["held"][kind]).status("GET", "sys/mounts") == 200
         for parent in ("", "team/") if server.namespace else ():

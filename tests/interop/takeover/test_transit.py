@@ -117,7 +117,7 @@ def keys(source):
     return {"checks": checks, "by_version": by_version, "reads": reads, "wrapped": wrap_key(source, os.urandom(32))}
 
 
-def test_reads_return_what_they_did_before(server, keys):
+def test_transit_reads_are_unchanged_by_the_takeover(server, keys):
     assert_identical_reads(server, {path: data for path, data in keys["reads"].items() if "archived" not in path})
     assert server.list_omitted("transit/") == {}
 

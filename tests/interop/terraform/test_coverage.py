@@ -67,7 +67,7 @@ def list_tested():
     return {f"{kind}.{name}" for kind, name in re.findall(r'^(\w+) "vault_(\w+)"', text, re.MULTILINE)}
 
 
-def test_everything_in_the_provider_is_either_tested_or_excluded(initialized_terraform):
+def test_every_resource_and_data_source_of_the_provider_is_tested_or_excluded(initialized_terraform):
     (schema,) = json.loads(initialized_terraform.run("providers", "schema", "-json"))["provider_schemas"].values()
     offered = {f"{kind}.{name.removeprefix('vault_')}" for kind, key in SCHEMAS.items() for name in schema[key]}
     matches = {pattern: {name for name in offered if fnmatchcase(name, pattern)} for pattern in PATTERNS}
@@ -75,6 +75,6 @@ def test_everything_in_the_provider_is_either_tested_or_excluded(initialized_ter
     assert list_tested() == offered.difference(*matches.values())
 
 
-def test_no_engine_or_auth_method_that_exists_is_excluded():
+def test_no_built_in_engine_or_auth_method_is_excluded():
     assert not MISSING_ENGINES.keys() & engine_registry.BUILTIN.keys()
     assert not MISSING_AUTH_METHODS.keys() & auth_registry.BUILTIN.keys()

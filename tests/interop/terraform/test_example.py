@@ -10,7 +10,9 @@ pytestmark = pytest.mark.interop
 EXAMPLE = Path(__file__).resolve().parents[3] / "deploy" / "terraform" / "main.tf"
 
 
-def test_the_example_lets_a_program_read_its_teams_secrets(target, offline_environment, tmp_path):
+def test_example_configuration_gives_an_application_read_access_to_its_teams_secrets(
+    target, offline_environment, tmp_path
+):
     (tmp_path / EXAMPLE.name).write_text(EXAMPLE.read_text())
     terraform = Terraform.initialize(tmp_path, {**offline_environment, **target.environment})
     terraform.variables["team"] = "example"

@@ -73,7 +73,7 @@ def test_owner_and_mode_are_set_before_the_rename_and_kept_afterwards(tmp_path, 
     ("call", "code"),
     [("fsync", errno.ENOSPC), ("fchown", errno.EPERM), ("open", errno.EACCES), ("replace", errno.EBUSY)],
 )
-def test_a_failure_leaves_the_old_file_and_nothing_else(tmp_path, monkeypatch, call, code):
+def test_failed_write_keeps_the_old_file_and_leaves_no_temporary_file(tmp_path, monkeypatch, call, code):
     path = tmp_path / "file"
     replace_file(path, b"old", FileOptions(mode=0o600))
 
@@ -99,7 +99,7 @@ def test_only_a_regular_file_is_replaced(tmp_path):
         replace_file(tmp_path / "pipe", b"one", FileOptions())
 
 
-def test_the_longest_file_name_works(tmp_path):
+def test_file_name_of_maximum_length_can_be_written(tmp_path):
     assert replace_file(tmp_path / ("é" * 127), b"one", FileOptions())
 
 
@@ -112,7 +112,7 @@ def test_only_the_temporary_files_of_the_destination_are_removed(tmp_path):
 
 
 @needs_root
-def test_a_file_that_another_user_created_does_not_pass_on_its_owner(tmp_path):
+def test_replacement_does_not_inherit_the_owner_of_a_file_that_another_user_created(tmp_path):
     path = tmp_path / "token"
     path.touch()
     os.chown(path, 1234, 4321)

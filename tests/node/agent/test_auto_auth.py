@@ -42,7 +42,7 @@ async def test_password_file_is_removed_and_its_content_is_cached(app):
         await agent.wait_for(lambda: app.read("token") != first, step=50)  # noticed at the renewal
 
 
-async def test_a_new_token_file_is_adopted_with_reauth(app):
+async def test_new_token_in_the_token_file_is_used_after_reauthentication(app):
     tokens = [app.write("auth/token/create", policies=["default"])["auth"]["client_token"] for _ in range(2)]
     (app.directory / "source").write_text(tokens[0])
     config = f'token_file_path = "{app.directory}/source"'

@@ -111,7 +111,9 @@ async def test_changed_request_gets_a_new_certificate_once(issuer, app, log, cha
 
 @pytest.mark.parametrize(("name", "is_reused"), [("ca", True), ("chain", True), ("key", False)])
 @pytest.mark.parametrize("contents", [None, "", "corrupt"])
-async def test_lost_file_is_restored_or_issued_again(issuer, app, name, is_reused, contents):
+async def test_missing_or_corrupt_file_is_restored_or_its_certificate_is_reissued(
+    issuer, app, name, is_reused, contents
+):
     writes = {"key": ".Key", "ca": ".CA", "chain": 'join "" .CAChain'}
     templates = {"out": issuer.call("{{ .Cert }}" + "".join(itertools.starmap(issuer.write_to, writes.items())))}
     await issuer.run(templates)
@@ -123,7 +125,7 @@ async def test_lost_file_is_restored_or_issued_again(issuer, app, name, is_reuse
     assert (app.read("out") == before) == is_reused
 
 
-async def test_template_that_starts_to_print_the_key_gets_a_new_pair(issuer):
+async def test_certificate_is_reissued_when_the_template_starts_to_render_the_key(issuer):
     for body in ("{{ .Cert }}", "{{ .Cert }} ", BOTH):
         await issuer.run({"out": issuer.call(body)})
     (_, certificate), (_, key) = issuer.read_parts("out")
@@ -227,7 +229,9 @@ OUTPUTS = st.builds(
 
 @settings(max_examples=12, deadline=None, suppress_health_check=list(HealthCheck))
 @given(plan=st.lists(st.lists(OUTPUTS, min_size=1, max_size=5), min_size=1, max_size=3), data=st.data())
-async def test_restart_never_changes_the_identity_in_a_file_or_empties_it(dev_server, tmp_path_factory, plan, data):
+async def test_restart_never_empties_a_file_or_changes_whose_certificate_it_holds(
+    dev_server, tmp_path_factory, plan, data
+):
     issuer = Issuer(app := Application(dev_server.address, dev_server.token, tmp_path_factory.mktemp("agent")))
     templates, expected = {}, {}
     for number, outputs in enumerate(plan):

@@ -180,7 +180,9 @@ def test_ten_thousand_agents_stay_under_a_thousand_requests_per_second_in_an_out
 @pytest.mark.parametrize(
     ("status", "header", "delay"), [(429, "Retry-After: 17", 17), (503, "A: b", 0.25), (412, "A: b", 0.05)]
 )
-async def test_a_busy_server_is_retried_after_the_right_delay(app, relay, status, header, delay):
+async def test_throttled_or_unavailable_read_is_retried_after_the_delay_for_its_status(
+    app, relay, status, header, delay
+):
     app.put("a", "MARKED")
     rejections = [f"HTTP/1.1 {status} Busy\r\n{header}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n".encode()]
 

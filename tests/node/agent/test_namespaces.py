@@ -46,7 +46,7 @@ async def test_the_agent_logs_in_renders_and_watches(create_tenant, block):
         await wait_until(lambda: app.read("lease") != lease_id, WATCH_TIMEOUT_SECONDS)
 
 
-async def test_the_proxy_caches_each_namespace_separately(create_tenant, app):
+async def test_proxy_caches_secrets_of_each_namespace_separately(create_tenant, app):
     tenants = dict(create_tenant() for _ in range(2))
     for name, tenant in tenants.items():
         tenant.write("secret/data/x", data={"value": name})

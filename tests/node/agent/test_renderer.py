@@ -140,7 +140,7 @@ async def test_a_failing_template_writes_nothing_and_does_not_affect_another(app
     assert f"{config}:" in log.getvalue()
 
 
-async def test_a_template_may_discover_dependencies_only_sixteen_times(app):
+async def test_dependency_discovery_fails_after_sixteen_evaluations(app):
     (app.directory / "in").write_text("1")
     contents = "".join(f'{{{{ with file "{app.directory}/{"./" * depth}in" }}}}' for depth in range(17))
     contents += "{{ end }}" * 17
@@ -149,7 +149,7 @@ async def test_a_template_may_discover_dependencies_only_sixteen_times(app):
             await agent.task
 
 
-async def test_appended_writes_form_one_file(app):
+async def test_write_to_file_with_append_adds_to_the_existing_content(app):
     writes = "".join(
         f'{{{{ "{text}" | writeToFile "{app.directory}/{path}" "" "" "0600" {flags} }}}}'
         for text, path, flags in (("a", "d/x", ""), ("b", "d/x", '"append"'), ("c", "y", '"append"'))
@@ -190,7 +190,7 @@ async def test_mode_zero_does_not_create_a_readable_file(app):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to another user")
-async def test_only_a_destination_keeps_the_owner_of_the_existing_file(app):
+async def test_only_a_template_destination_keeps_the_owner_of_the_existing_file(app):
     paths = [app.directory / name for name in ("out", "extra", "token")]
     for path in paths:
         path.touch()

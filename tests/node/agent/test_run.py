@@ -73,7 +73,7 @@ def test_the_child_gets_signals_and_is_stopped_with_the_agent(app):
 
 
 @pytest.mark.parametrize(("contents", "code"), [("fine", 0), ('MARKED {{ index "MARKED" 99 }}', 1)])
-def test_exit_after_auth_ends_the_process_with_the_right_code(app, contents, code):
+def test_exit_after_auth_exits_with_0_on_success_and_1_on_a_template_error(app, contents, code):
     config = app.configure(app.template("out", contents), "template_config { exit_on_retry_failure = true }")
     with agent_process(config, "-exit-after-auth") as agent:
         assert agent.wait() == code

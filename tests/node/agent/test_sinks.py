@@ -24,14 +24,14 @@ async def test_each_sink_gets_the_token_with_its_mode(app):
     assert [stat.S_IMODE((app.directory / name).stat().st_mode) for name in ("one", "two")] == [0o640, 0o600]
 
 
-async def test_a_sink_wraps_the_token(app):
+async def test_sink_with_wrap_ttl_holds_a_wrapped_token(app):
     await run_once(app, app.auto_auth(app.sink("plain") + app.sink("wrapped", 'wrap_ttl = "5m"')))
     wrap_info = json.loads(app.read("wrapped"))
     assert (wrap_info["ttl"], wrap_info["creation_path"]) == (300, "sys/wrapping/wrap")
     assert app.write("sys/wrapping/unwrap", token=wrap_info["token"]) == {"token": app.read("plain")}
 
 
-async def test_a_method_wraps_the_login(app):
+async def test_auth_method_with_wrap_ttl_writes_a_wrapped_login_response(app):
     await run_once(app, app.auto_auth(app.sink(), method='wrap_ttl = "5m"'))
     wrap_info = json.loads(app.read("token"))
     assert wrap_info["creation_path"] == f"auth/{app.name}/login"

@@ -59,7 +59,7 @@ async def test_invalid_link_report_is_rejected(node, payload):
     assert not node.core.audit_manager.anchors.list_anchors("../devices")
 
 
-async def test_report_with_one_invalid_link_stores_none(node):
+async def test_report_with_one_invalid_link_stores_no_link(node):
     with pytest.raises(BadRequest):
         await node.core.audit_manager.anchors.store_links("n", [build_link(1), build_link(1, chain=CHAIN + "/x")])
     assert not node.core.audit_manager.anchors.list_chains()

@@ -45,13 +45,13 @@ async def audited():
         yield node, writer
 
 
-async def test_every_request_is_recorded_before_and_after(audited):
+async def test_request_is_recorded_with_a_request_entry_and_a_response_entry(audited):
     node, writer = audited
     await node.request("read", "sys/mounts")
     assert writer.summaries == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
 
 
-async def test_response_entry_reflects_the_current_data(audited):
+async def test_response_entry_is_not_stale_after_the_secret_changes(audited):
     node, writer = audited
     builder = next(iter(node.core.components.audit._builders.values()))
     changes = (
@@ -213,14 +213,14 @@ async def test_read_with_side_effects_is_not_executed_unless_it_is_recorded(audi
     assert not calls
 
 
-async def test_path_that_only_starts_like_the_device_path_is_not_recorded_in_a_full_spool(audited):
+async def test_path_that_only_shares_a_prefix_with_sys_audit_fails_while_the_spool_is_full(audited):
     node, writer = audited
     writer.fails_on = "request"
     assert isinstance(await node.expect_error("update", "sys/audit-hash/test", input="x"), errors.Internal)
     assert writer.entries == []
 
 
-async def test_slow_read_is_withheld_if_only_its_earlier_request_entry_was_lost(audited):
+async def test_slow_read_response_is_withheld_if_its_request_entry_was_not_stored(audited):
     node, writer = audited
 
     async def read_slowly(engine, request):

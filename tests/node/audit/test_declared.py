@@ -135,7 +135,9 @@ async def test_renamed_stanza_removes_the_old_device_once_its_conflict_is_resolv
     assert set(get_devices(node)) == {"api/", "other/"}
 
 
-async def test_removing_a_stanza_that_never_took_effect_keeps_the_device_from_the_api(node, rules, monkeypatch):
+async def test_removing_a_stanza_that_was_never_applied_keeps_the_device_enabled_through_the_api(
+    node, rules, monkeypatch
+):
     await node.request("update", "sys/audit/api", type="file", options={"file_path": "discard"})
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     manager, main = node.core.audit_manager, format_stanza("discard")

@@ -119,7 +119,7 @@ async def test_device_is_lagging_until_it_catches_up(spool, monkeypatch):
 
 
 @pytest.mark.integration
-async def test_a_device_under_load_does_not_lag(spool, monkeypatch):
+async def test_device_that_keeps_up_under_load_is_not_reported_as_lagging(spool, monkeypatch):
     """The device always has undelivered records, but none of them is old."""
     clock = itertools.count()
     monkeypatch.setattr(delivery, "monotonic", lambda: float(next(clock)))
@@ -161,7 +161,7 @@ def test_steady_load_is_delivered_five_times_a_second_after_a_burst(requests_per
     assert max(delays) <= 0.2
 
 
-def test_delivery_is_prompt_again_once_requests_are_rare():
+def test_delivery_delay_returns_to_its_minimum_when_the_request_rate_drops():
     rate = delivery.DeliveryRate()
     list_delays(rate, 100.0, 0.0, 30)
     assert set(list_delays(rate, 102.0, 1.0, 100)) == {0.005}

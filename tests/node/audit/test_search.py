@@ -76,7 +76,7 @@ def test_failures_are_reported(log):
 
 
 @pytest.mark.parametrize(("display_name", "role"), [("approle", "payments"), ("token", ""), ("token-approle", "")])
-def test_a_role_in_metadata_that_the_caller_chose_is_not_reported(log, display_name, role):
+def test_role_name_from_caller_supplied_token_metadata_is_not_reported(log, display_name, role):
     caller = f'"{display_name}","metadata":{{"role_name":"payments"}}'
     log.write_text(format_records(1, "kv/a").replace('"ann"', caller))
     assert search_pages(log, "kv/a")[0].accesses[0].role == role

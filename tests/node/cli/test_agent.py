@@ -14,7 +14,7 @@ def test_a_configuration_is_required(strongroom):
     assert (outcome.code, outcome.err) == (1, "Must specify at least one config path using -config\n")
 
 
-def test_check_sends_nothing_for_a_valid_configuration(strongroom, vault, tmp_path):
+def test_check_of_a_valid_configuration_succeeds_without_a_request(strongroom, vault, tmp_path):
     (tmp_path / "a.hcl").write_text(AUTH + TEMPLATE)
     outcome = strongroom("agent", "-check", f"-config={tmp_path}/a.hcl")
     assert (outcome.code, outcome.out, outcome.err) == (0, "Success! The configuration is valid.\n", "")
@@ -52,7 +52,7 @@ def test_check_reports_every_error_with_its_line(strongroom, tmp_path):
     assert "MARKED" not in outcome.err
 
 
-def test_the_environment_overrides_the_file_and_the_agent_ignores_its_own_address(tmp_path):
+def test_environment_overrides_the_file_and_vault_agent_addr_is_ignored(tmp_path):
     (tmp_path / "a.hcl").write_text(AUTH + 'vault {\n address = "http://file"\n namespace = "team"\n ca_cert = "ca"\n}')
     environ = {
         "VAULT_ADDR": "http://env",
@@ -65,12 +65,12 @@ def test_the_environment_overrides_the_file_and_the_agent_ignores_its_own_addres
     assert plan.config.vault.retries_max == 3
 
 
-def test_the_subcommand_is_completed():
+def test_shell_completion_offers_generate_config():
     assert list_candidates("vault agent gen") == ["generate-config"]
 
 
 @pytest.mark.integration
-async def test_a_generated_configuration_runs(strongroom, dev_server, tmp_path):
+async def test_generated_configuration_runs_and_passes_secrets_to_the_child_process(strongroom, dev_server, tmp_path):
     app = Application(dev_server.address, dev_server.token, tmp_path)
     app.write(f"secret/data/{app.name}/db", data={"user": "a", "pass-word": "b", 'pass "${word}': "c"})
     app.put("deep/api-key", "d")

@@ -57,7 +57,7 @@ def test_partial_log_on_stdin_passes_only_with_the_archive_flag(strongroom, log)
     assert "No such file" in strongroom("audit", "verify", "/nonexistent").err
 
 
-def test_a_record_that_is_being_written_is_awaited(strongroom, log, monkeypatch):
+def test_verify_waits_for_a_partially_written_last_record(strongroom, log, monkeypatch):
     complete = log[1].read_bytes()
     log[1].write_bytes(complete[:-10])
     monkeypatch.setattr("time.sleep", lambda _: log[1].write_bytes(complete))

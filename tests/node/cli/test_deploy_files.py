@@ -16,7 +16,7 @@ def read_tree(root):
     return {path.relative_to(root): (path.read_bytes(), os.access(path, os.X_OK)) for path in files}
 
 
-def test_the_files_go_to_deploy_by_default(strongroom, tmp_path, monkeypatch):
+def test_files_are_written_to_the_deploy_directory_by_default(strongroom, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert strongroom("deploy-files").code == 0
     assert read_tree(tmp_path / "deploy") == read_tree(PROJECT / "deploy")

@@ -60,7 +60,7 @@ def test_double_dash_ends_flag_parsing() -> None:
     assert parse("-f", "--", "-field=x", "--").arguments == ["-field=x", "--"]
 
 
-def test_one_dash_is_an_argument() -> None:
+def test_single_dash_is_a_positional_argument() -> None:
     assert parse("-", "-f").arguments == ["-"]
 
 

@@ -283,7 +283,7 @@ def test_rejection_by_a_dr_secondary_suggests_replication_status(strongroom, vau
     assert strongroom("kv", "get", "secret/a").err.endswith('"vault replication status"\n')
 
 
-def test_denied_login_does_not_blame_a_policy(strongroom, vault: FakeVault) -> None:
+def test_denied_login_hint_mentions_credentials_and_not_policies(strongroom, vault: FakeVault) -> None:
     vault.add_response("PUT", "auth/userpass/login/ann", {"errors": ["permission denied"]}, status=403)
     message = strongroom("login", "-method=userpass", "username=ann", "password=p").err
     assert "Check the credentials and the second factor" in message

@@ -67,7 +67,7 @@ def test_auth_command_with_a_token_is_an_alias_of_login(strongroom, vault: FakeV
 
 
 @pytest.mark.parametrize("words", [["auth"], ["auth", "-h"], ["auth", "list", "-h"], ["auth", "a", "b"]])
-def test_auth_without_a_token_is_the_command_group(strongroom, vault: FakeVault, words: list[str]) -> None:
+def test_auth_without_a_token_argument_sends_no_login_request(strongroom, vault: FakeVault, words: list[str]) -> None:
     strongroom(*words)
     assert vault.requests == []
 

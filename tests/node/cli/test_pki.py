@@ -121,7 +121,7 @@ def test_issue_uses_an_existing_key_and_list_intermediates_applies_match_flags(v
     assert list_matches("cli-keys/issuer/first", *lenient, "-path_match") == (True, False)
 
 
-def test_the_return_indicator_sets_the_lowest_exit_code(vault):
+def test_return_indicator_selects_which_findings_set_the_exit_code(vault):
     codes = {"informational": 4, "critical": 4, "permission": 0, "nonsense": 1}
     assert {name: vault("pki", "health-check", f"-return-indicator={name}", "cli-root")[0] for name in codes} == codes
 

@@ -11,7 +11,7 @@ VERIFY = ("operator", "raft", "snapshot", "verify")
 
 
 @pytest.mark.parametrize(("result", "code"), [("good", 0), ("bad", 1), ("not_verified", 2)])
-def test_the_file_is_uploaded_and_the_result_is_the_exit_code(strongroom, vault, tmp_path, result, code):
+def test_file_is_uploaded_and_the_verdict_sets_the_exit_code(strongroom, vault, tmp_path, result, code):
     verdict = msgspec.structs.asdict(Verdict(result=result, records=3))
     vault.add_response("PUT", "sys/storage/raft/snapshot-verify", {"data": verdict})
     file = tmp_path / "backup.snap"
@@ -20,7 +20,7 @@ def test_the_file_is_uploaded_and_the_result_is_the_exit_code(strongroom, vault,
     assert (outcome.code, json.loads(outcome.out), vault.requests[-1].body) == (code, verdict, b"archive")
 
 
-def test_errors_name_their_cause(strongroom, tmp_path):
+def test_missing_file_flag_or_server_support_is_reported_with_its_cause(strongroom, tmp_path):
     file = tmp_path / "backup.snap"
     assert "file name is required" in strongroom(*VERIFY).err
     assert "needs -config or -unseal-keys" in strongroom(*VERIFY, "-boot", str(file)).err

@@ -25,7 +25,7 @@ def test_unsupported_flag_fails_the_command_and_is_named_in_the_error(strongroom
     assert "hvs.secret" not in outcome.err
 
 
-def test_an_empty_unsupported_flag_passes_and_an_ignored_one_warns(strongroom, vault: FakeVault):
+def test_empty_unsupported_flag_is_accepted_and_an_ignored_flag_warns(strongroom, vault: FakeVault):
     vault.add_response("PUT", "sys/storage/raft/autopilot/configuration", status=204)
     outcome = strongroom("operator", "raft", "autopilot", "set-config", "-dr-token=", "-disable-upgrade-migration")
     assert outcome.code == 0
@@ -38,7 +38,7 @@ def test_dr_token_replaces_the_token_of_a_raft_command(strongroom, vault: FakeVa
     assert vault.requests[-1].headers["X-Vault-Token"] == "hvs.operation"
 
 
-def test_a_local_command_accepts_connection_flags(strongroom, tmp_path):
+def test_command_that_needs_no_server_accepts_connection_flags(strongroom, tmp_path):
     (tmp_path / "p.hcl").write_text('path "a" { capabilities = ["read"] }')
     assert strongroom("policy", "fmt", "-address=https://vault:8200", "-tls-skip-verify", f"{tmp_path}/p.hcl").code == 0
     assert "-address" not in strongroom("policy", "fmt", "-help").out
@@ -52,7 +52,7 @@ def test_token_capabilities_accepts_an_accessor(strongroom, vault: FakeVault):
 
 
 @pytest.mark.parametrize(("increment", "code"), [("1h", 0), ("61m", 1)])
-def test_a_capped_renewal_fails_on_request(strongroom, vault: FakeVault, increment, code):
+def test_capped_renewal_fails_only_with_fail_if_not_fulfilled(strongroom, vault: FakeVault, increment, code):
     vault.add_response("PUT", "auth/token/renew-self", {"auth": {"client_token": "t", "lease_duration": 3600}})
     assert strongroom("token", "renew", f"-increment={increment}", "-fail-if-not-fulfilled").code == code
     assert strongroom("token", "renew", f"-increment={increment}").code == 0

@@ -134,7 +134,7 @@ async def test_a_restricted_policy_is_imported_and_only_its_mfa_methods_are_list
     assert bool(re.search(listing, text)) == has_methods
 
 
-async def test_a_null_restriction_is_not_listed(strongroom, source):
+async def test_null_mfa_methods_is_not_reported_as_a_restriction(strongroom, source):
     script_policy(source, '{"path": {"a": {"capabilities": ["read"], "mfa_methods": null}}}')
     assert "mfa_methods" not in (await strongroom())[1]
 
@@ -168,7 +168,7 @@ async def test_the_targets_warnings_are_shown(strongroom, target, tmp_path):
     assert "kv/a  x has no effect" in (tmp_path / "import.report").read_text()
 
 
-async def test_the_summary_has_a_line_for_each_reason_and_starts_with_restrictions_and_keys(strongroom, source):
+async def test_summary_groups_omissions_by_reason_and_lists_audit_devices_and_keys_first(strongroom, source):
     roles = [f"r{number:02}" for number in range(25)]
     source.script("sys/auth", respond_with_data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
     source.script("sys/mounts", respond_with_data(MOUNTS | {"ssh/": {"type": "ssh", "accessor": "ssh_1"}}))
@@ -228,7 +228,7 @@ async def test_no_token_is_sent_to_an_address_that_changed_between_rounds(strong
     ("listing", "order"),
     [(fail(404), "write read"), (fail(403), "read write"), (respond_with_data({"keys": ["b"]}), "read write")],
 )
-async def test_a_secret_is_read_before_its_first_write_unless_the_targets_mount_is_empty(
+async def test_secret_is_read_on_the_target_before_its_first_write_unless_the_mount_is_empty(
     strongroom, source, target, listing, order
 ):
     time_text = "2026-01-01T00:00:00Z"
@@ -279,7 +279,7 @@ async def test_names_from_the_source_cannot_escape_their_mount_or_inject_termina
     ],
     ids=["text", "json", "empty", "wrapped"],
 )
-async def test_a_proxys_response_does_not_count_as_a_deletion(strongroom, source, target, response):
+async def test_response_from_a_proxy_is_not_treated_as_a_deleted_secret(strongroom, source, target, response):
     assert (await strongroom("-yes"))[0] == 0
     source.script("kv", response)
     source.script("kv/a", response)

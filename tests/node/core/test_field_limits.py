@@ -48,7 +48,7 @@ async def test_every_declared_field_rejects_an_oversized_value_and_names_its_lim
         (Map(max_length=13), {"a": {"b": 1}}, {"a": {"b": 10}}, "13 bytes"),
     ],
 )
-def test_the_limit_is_inclusive(field, largest, oversized, limit):
+def test_value_at_the_field_limit_is_accepted_and_a_larger_one_is_rejected(field, largest, oversized, limit):
     assert coerce_fields({"f": field}, {"f": largest})["f"]
     with pytest.raises(BadRequest, match=f"limit of {limit}"):
         coerce_fields({"f": field}, {"f": oversized})

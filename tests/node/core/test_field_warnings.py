@@ -32,7 +32,7 @@ def test_an_unsupported_field_is_rejected_by_name(value):
         coerce_fields(PATH.fields, {"hsm": value})
 
 
-def test_the_warning_of_an_ignored_field_is_in_a_body():
+def test_ignored_field_produces_a_response_with_a_warning():
     response = warn(cache=5)
     assert response.raw is None
     assert response.warnings == ["cache has no effect: nothing is cached."]

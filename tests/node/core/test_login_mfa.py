@@ -130,7 +130,7 @@ async def test_entity_without_a_totp_secret_cannot_log_in(node, mfa):
     assert isinstance(await node.expect_error("update", "auth/scripted/login", "", login={}), PermissionDenied)
 
 
-async def test_a_stolen_token_does_not_replace_the_second_factor(node, mfa):
+async def test_token_cannot_regenerate_the_existing_totp_secret_of_its_entity(node, mfa):
     method, authenticator = mfa
     await node.policy("self", 'path "identity/mfa/method/totp/generate" { capabilities = ["update"] }')
     token = (

@@ -174,7 +174,7 @@ async def test_rate_limit_on_a_mount_rejects_with_retry_after(node):
         ("num_uses = [0]", [{"num_uses": value} for value in (0, "0", "0x0")]),
     ],
 )
-async def test_a_denied_value_is_denied_in_every_spelling(node, denied, values):
+async def test_denied_parameter_value_is_denied_in_every_equivalent_form(node, denied, values):
     await node.policy("boss", 'path "*" { capabilities = ["sudo"] }')
     rule = f'capabilities = ["update", "sudo"] denied_parameters = {{ {denied} }}'
     await node.policy("p", f'path "auth/token/create" {{ {rule} }}')
@@ -184,7 +184,7 @@ async def test_a_denied_value_is_denied_in_every_spelling(node, denied, values):
         assert isinstance(await node.expect_error("update", "auth/token/create", token, **value), errors.PolicyDenied)
 
 
-async def test_an_allowed_number_is_allowed(node):
+async def test_allowed_parameters_match_a_number_sent_as_an_integer_or_a_string(node):
     rule = 'capabilities = ["update"] allowed_parameters = { num_uses = [1], "*" = [] }'
     await node.policy("p", f'path "auth/token/create" {{ {rule} }}')
     token = await node.token("p")
@@ -412,7 +412,7 @@ async def test_unauthenticated_caller_cannot_create_wrapping_tokens(node):
 
 
 @pytest.mark.integration
-async def test_a_login_may_bind_the_token_to_its_address(node):
+async def test_token_strictly_bind_ip_restricts_the_token_to_the_login_address(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.request("update", "auth/up/users/ann", password="p", token_strictly_bind_ip=True)
     response = await node.request("update", "auth/up/login/ann", "", password="p", address="10.1.1.1")

@@ -53,7 +53,7 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
         ("", "sys/rotate/config", [{"enabled": None}], {"enabled": True}),
     ],
 )
-async def test_a_read_returns_what_vault_returns(mount, path, writes, expected):
+async def test_untidy_settings_read_back_as_in_vault(mount, path, writes, expected):
     async with running_node() as node:
         if mount:
             await node.request("update", mount, type=mount.rpartition("/")[2])

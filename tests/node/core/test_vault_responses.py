@@ -36,7 +36,7 @@ async def test_health_response_has_the_fields_of_recent_vault_versions(node):
     assert {"enterprise": False, "echo_duration_ms": 0, "clock_skew_ms": 0}.items() < node.core.health().items()
 
 
-async def test_the_seal_backend_status_follows_the_health_check(node, monkeypatch):
+async def test_seal_backend_status_reports_an_unreachable_seal_as_unhealthy(node, monkeypatch):
     async def read():
         return msgspec.json.decode((await node.request("read", "sys/seal-backend-status")).raw.body)
 
@@ -48,7 +48,7 @@ async def test_the_seal_backend_status_follows_the_health_check(node, monkeypatc
     assert status["unhealthy_since"] == "2023-11-14T22:13:00Z"
 
 
-async def test_a_policy_may_name_event_types(node):
+async def test_policy_with_subscribe_event_types_is_accepted(node):
     rule = 'path "secret/*" { capabilities = ["read", "subscribe"]\n subscribe_event_types = ["*"] }'
     await node.policy("events", rule)
     assert await node.request("read", "secret/config", await node.token("events"))

@@ -76,7 +76,7 @@ async def test_unwrap_and_rewrap_leave_no_token_or_cubbyhole_records(node):
     )
 
 
-async def test_the_token_in_the_body_does_not_authenticate(node):
+async def test_wrapping_token_in_the_body_does_not_authenticate_the_request(node):
     info = await wrap_data(node)
     assert isinstance(
         await node.expect_error("update", "sys/wrapping/unwrap", "", token=info.token), errors.PermissionDenied

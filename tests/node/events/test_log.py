@@ -36,7 +36,7 @@ async def test_event_is_readable_only_after_its_transaction_commits(node):
     assert [(event.type, at) for event, at in node.log.read_after(position, 9)] == [("a", index), ("b", index)]
 
 
-async def test_position_outside_the_window_is_lost(node, monkeypatch):
+async def test_reading_from_a_position_outside_the_retention_window_raises_events_lost(node, monkeypatch):
     monkeypatch.setattr(log_module, "WINDOW_EVENTS", 4)
     await node.log.start_recording()
     position = node.log.get_position()
@@ -50,7 +50,7 @@ async def test_position_outside_the_window_is_lost(node, monkeypatch):
 
 
 @pytest.mark.parametrize("sequence", [0, 1, 2])
-async def test_position_of_another_history_is_lost(node, sequence):
+async def test_reading_from_a_position_of_another_event_log_raises_events_lost(node, sequence):
     await node.log.start_recording()
     await node.events.send("a", {})
     with pytest.raises(EventsLost):
@@ -74,7 +74,7 @@ async def test_recording_does_not_start_while_a_node_is_older(node, monkeypatch)
 
 
 @pytest.mark.parametrize("hook", ["on_state_replaced", "on_role_changed"])
-async def test_recording_that_another_store_or_site_started_is_noticed(node, hook):
+async def test_recording_started_by_another_store_or_site_is_picked_up(node, hook):
     await node.put("before")
     await EventLog(node.core.store.barrier, node.now).start_recording()
     position = node.log.get_position()

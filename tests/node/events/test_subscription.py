@@ -122,7 +122,7 @@ async def test_changed_policy_applies_to_the_next_event_even_if_it_compiles_slow
         assert await subscriber.receive_path() == "secret/data/new"
 
 
-async def test_subscribing_needs_read_and_starts_no_recording_without_it(node):
+async def test_subscription_without_the_read_capability_is_denied_and_starts_no_recording(node):
     assert await get_rejection_status(node, await node.token("default")) == 403
     assert not node.log.is_recording
 
@@ -182,7 +182,7 @@ async def test_subscription_closes_when_its_token_loses_access(node, monkeypatch
     await wait_until(lambda: not node.edge.listener.connections)
 
 
-async def test_access_of_a_subscriber_is_checked_against_its_tokens_addresses(node):
+async def test_subscriber_is_denied_outside_the_bound_cidrs_of_its_token(node):
     await node.policy("admin", format_policy())
     await node.request("update", "auth/token/roles/app", allowed_policies="admin", token_bound_cidrs="192.0.2.1")
     token = (await node.request("update", "auth/token/create/app")).auth.client_token
@@ -238,7 +238,7 @@ async def test_stopping_the_recording_closes_subscriptions(node):
 
 
 @pytest.mark.parametrize("cause", ["sealed", "restored", "no quorum"])
-async def test_node_that_cannot_serve_closes_with_retry_later(node, monkeypatch, cause):
+async def test_subscription_closes_with_1013_after_a_seal_a_restore_or_a_loss_of_quorum(node, monkeypatch, cause):
     async with node.subscribe("root") as subscriber:
         if cause == "sealed":
             await node.core.seal_manager.seal()

@@ -20,14 +20,16 @@ def list_granted_seconds(futures):
 
 @pytest.mark.parametrize("count", [1, 3, 1000])
 @pytest.mark.parametrize(("iteration", "expected"), [(0, SLICE_SECONDS_MIN), (0.015, 0.005), (9, SLICE_SECONDS_MAX)])
-async def test_turns_share_a_slice_that_grows_with_the_iteration(count, iteration, expected):
+async def test_subscriptions_share_a_time_slice_that_grows_with_the_duration_of_the_loop_iteration(
+    count, iteration, expected
+):
     queue = TurnQueue()
     futures = add_requests(queue, count)
     queue.grant_slice(iteration)
     assert sum(list_granted_seconds(futures)) == pytest.approx(expected)
 
 
-async def test_tenant_with_many_slow_subscriptions_gets_one_turn_before_the_next_tenant():
+async def test_tenant_with_many_slow_subscriptions_does_not_delay_other_tenants():
     queue = TurnQueue()
     slow, others = add_requests(queue, 1000, "a", previous_turn_seconds=0.004), add_requests(queue, 8, "b")
     queue.grant_slice(0)
@@ -35,7 +37,7 @@ async def test_tenant_with_many_slow_subscriptions_gets_one_turn_before_the_next
     assert (len(list_granted_seconds(slow)), len(list_granted_seconds(others)), len(queue)) == (1, 8, 999)
 
 
-async def test_cancelled_requests_use_no_turn():
+async def test_cancelled_requests_consume_no_time_slice():
     queue = TurnQueue()
     *cancelled, last = add_requests(queue, 100)
     for future in cancelled:

@@ -28,7 +28,7 @@ def is_stored(harness, lease_id):
     ).is_stored(lease_id)
 
 
-async def test_intent_fixes_the_lease_id_and_ttl_before_the_secret_is_created(harness, owner):
+async def test_intent_determines_the_lease_id_and_ttl_before_the_secret_is_created(harness, owner):
     intent = harness.intend(owner, ttl=100)
     assert intent.lease_id.startswith("db/creds/app/")
     assert (intent.ttl, intent.expire_time) == (100, harness.clock() + 100)
@@ -92,7 +92,7 @@ async def test_intent_cannot_settle_once_its_revocation_has_started(harness, own
     assert harness.revoked == [intent.lease_id]
 
 
-async def test_revocation_that_may_precede_the_creation_runs_twice(harness, owner):
+async def test_intent_with_a_pending_creation_is_revoked_a_second_time(harness, owner):
     intent = harness.intend(owner, pending_creation=PendingCreation(second_revocation_seconds=600.0))
     await intent.begin()
     harness.clock.advance(61)
@@ -147,7 +147,7 @@ async def test_mount_being_disabled_issues_no_lease(harness, owner):
     assert harness.leases.list_page("db") == []
 
 
-async def test_former_active_node_fails_the_intent_check(harness, owner):
+async def test_intent_check_fails_on_a_node_that_is_no_longer_active(harness, owner):
     async def raise_not_active():
         raise NotActive("not active")
 
@@ -165,7 +165,7 @@ async def test_intent_cannot_be_renewed(harness, owner):
         await harness.leases.renew(intent.lease_id, 0, None, lambda _: LIMITS)
 
 
-async def test_check_fails_once_the_revocation_has_claimed_the_intent(harness, owner):
+async def test_intent_check_fails_once_revocation_has_claimed_the_intent(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
     await harness.leases.revoker.claim_intents([harness.leases.get_stored(intent.lease_id)])
@@ -173,7 +173,7 @@ async def test_check_fails_once_the_revocation_has_claimed_the_intent(harness, o
         await intent.check()
 
 
-async def test_drop_keeps_an_intent_that_the_revocation_has_claimed(harness, owner):
+async def test_dropping_an_intent_keeps_it_if_revocation_has_claimed_it(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
     await harness.leases.revoker.claim_intents([harness.leases.get_stored(intent.lease_id)])
@@ -189,7 +189,7 @@ async def test_intent_that_settled_after_the_sweep_read_it_is_not_claimed(harnes
     assert await harness.leases.revoker.claim_intents([due_intent]) == []
 
 
-async def test_shorten_never_extends_a_lease(harness, owner):
+async def test_shortening_an_intent_never_extends_its_lease(harness, owner):
     intent = harness.intend(owner, ttl=100)
     intent.shorten(101, "of a limit")
     assert intent.ttl == 100

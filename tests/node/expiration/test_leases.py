@@ -19,7 +19,7 @@ async def renew_secret(lease, increment):
     return Response(secret=Secret(kind="creds", ttl=600.0))
 
 
-async def test_a_secret_gets_a_lease_below_its_path(harness):
+async def test_lease_id_is_prefixed_with_the_request_path(harness):
     _, entry = await harness.token()
     response = await harness.lease(entry)
     lease_id = response.secret.lease_id
@@ -89,7 +89,7 @@ async def test_lease_of_a_batch_token_is_bounded_by_the_token_and_its_parent(har
     assert harness.revoked == [response.secret.lease_id]
 
 
-async def test_renewal_counts_from_now_and_not_past_the_maximum(harness):
+async def test_renewal_increment_counts_from_now_and_is_capped_by_max_ttl(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry, max_ttl=1000)).secret.lease_id
     harness.clock.advance(500)
@@ -405,7 +405,7 @@ async def test_batch_revocation_deletes_only_the_leases_whose_secret_was_revoked
 
 
 @pytest.mark.parametrize("error", [SystemUnreachable("no response"), RuntimeError("rejected")])
-async def test_failed_joint_revocation_deletes_no_lease(harness, error):
+async def test_failed_batch_revocation_deletes_no_lease(harness, error):
     async def fail(_leases):
         raise error
 

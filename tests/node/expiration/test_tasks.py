@@ -52,7 +52,7 @@ async def test_task_runs_at_its_time_and_again_at_the_time_it_returns(harness):
     assert harness.records() == []
 
 
-async def test_rescheduling_moves_a_task_and_none_deletes_it(harness):
+async def test_task_is_rescheduled_by_a_new_due_time_and_deleted_by_zero(harness):
     engine = FakeEngine(harness)
     await schedule(harness, harness.clock() + 10)
     await schedule(harness, harness.clock() + 50)

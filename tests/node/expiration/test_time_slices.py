@@ -19,7 +19,7 @@ async def test_shared_pacer_spaces_out_the_slots_of_concurrent_work():
     assert min(gaps) >= SLICE_INTERVAL_SECONDS / 2  # the event loop's timers have millisecond resolution
 
 
-async def test_commit_pipeline_waits_only_after_a_write(harness, monkeypatch):
+async def test_commit_pipeline_sleeps_only_after_a_transaction_with_writes(harness, monkeypatch):
     sleeps = []
     sleep = asyncio.sleep
 

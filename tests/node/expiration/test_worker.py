@@ -262,7 +262,7 @@ async def test_sweep_reads_one_page_at_a_time(harness, monkeypatch):
 
 
 @pytest.mark.integration
-async def test_consecutive_expiries_are_batched_into_rounds(harness, monkeypatch):
+async def test_consecutive_expiries_are_batched_into_one_commit_per_interval(harness, monkeypatch):
     """Each round is a commit, which costs a cluster as much as dozens of requests.
 
     Rounds start at least `ROUND_SECONDS` apart, however slow the machine is.

@@ -127,7 +127,7 @@ async def test_invalid_signature_of_the_right_key_is_not_returned(node, hsm):
         await sign(node)
 
 
-async def test_stopped_hsm_is_named_fails_fast_and_recovers(node, hsm):
+async def test_unreachable_hsm_is_reported_by_name_fails_fast_and_recovers(node, hsm):
     hsm.is_down, hsm.calls = True, 0
     for _ in range(2):
         with pytest.raises(SystemUnreachable, match=r'"external-keys/hsm" is unreachable \(connection refused'):
@@ -138,7 +138,7 @@ async def test_stopped_hsm_is_named_fails_fast_and_recovers(node, hsm):
     await sign(node)
 
 
-async def test_probe_reports_an_outage_and_its_end_without_traffic(node, hsm):
+async def test_probe_reports_an_outage_and_the_recovery_without_client_requests(node, hsm):
     engine = node.core.components.router.get_route(node.core.components.mounts.get("sys/")).engine
     for is_down, state in ((True, "away"), (False, "ok")):
         hsm.is_down = is_down

@@ -50,7 +50,7 @@ async def test_unsuitable_key_and_conflicting_fields_are_rejected(node, hsm):
         )
 
 
-async def test_local_issuer_is_not_reported_as_moved_into_the_hsm(node, hsm):
+async def test_importing_an_external_key_that_matches_a_local_issuer_is_rejected(node, hsm):
     key = generate_key("ed25519")
     pair = {"private_key": encode_private_key(key), "public_key": encode_public_key(key.public_key())}
     await node.request("update", "ssh/config/ca", **pair)

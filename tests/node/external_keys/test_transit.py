@@ -40,7 +40,9 @@ async def post(node, path, **fields):
         ("mldsa", "mldsa-44", {}),
     ],
 )
-async def test_signature_verifies_here_and_with_the_exported_public_key(node, hsm, kind, key_type, options):
+async def test_signature_verifies_with_the_external_key_and_with_its_exported_public_key(
+    node, hsm, kind, key_type, options
+):
     await create(node, hsm, mldsa.MLDSA44PrivateKey.generate() if kind == "mldsa" else generate_key(kind))
     data = b64encode(bytes(32)).decode()
     signature = (await post(node, "sign/e", input=data, **options))["signature"]
@@ -94,7 +96,7 @@ async def test_replaced_key_is_rejected_also_after_a_restore(node, hsm, kind):
             assert isinstance(await node.expect_error("update", f"app/{verb}/{name}", **fields), ExternalKeyReplaced)
 
 
-async def test_nothing_works_without_the_grant(node, hsm):
+async def test_sign_verify_and_rotate_fail_after_the_grant_is_removed(node, hsm):
     await create(node, hsm, generate_key("p256"))
     signature = (await post(node, "sign/e", input=DATA))["signature"]
     await node.request("delete", "sys/external-keys/configs/hsm/keys/k/grants/app")

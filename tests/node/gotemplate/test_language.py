@@ -37,7 +37,7 @@ def test_text_without_actions_is_unchanged(text):
 
 
 @given(st.binary().map(from_bytes) | st.text())
-def test_a_quoted_string_is_a_literal_of_itself(text):
+def test_quoted_string_literal_renders_as_the_original_text(text):
     assert render("{{ " + quote(text) + " }}") == text
 
 
@@ -54,7 +54,7 @@ def test_printf_accepts_any_layout(layout, values):
     assert sprintf("<" + layout, *values).startswith("<")
 
 
-def test_annotations_give_the_types_of_parameters():
+def test_function_arguments_are_checked_against_type_annotations():
     def repeat(count: int, *parts: str) -> str:
         return "".join(parts) * count
 

@@ -549,7 +549,7 @@ def test_manual_join_succeeds_and_invalid_joins_are_rejected(tmp_path) -> None:
         cluster.close()
 
 
-def test_members_have_no_scheme_in_their_address_whatever_cluster_addr_has(tmp_path, monkeypatch) -> None:
+def test_member_addresses_have_no_scheme_regardless_of_cluster_addr(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr("support.harness.clusters.cluster.CONFIGURATION", CONFIGURATION.replace("https://", "http://"))
     with running_cluster(tmp_path) as cluster:
         expected = {node.name: f"127.0.0.1:{node.cluster_port}" for node in cluster}

@@ -122,7 +122,7 @@ async def test_preconditions_are_checked_again_just_before_the_fault(cluster, re
     assert cluster.events == []
 
 
-async def test_a_reachable_standby_that_autopilot_calls_unhealthy_does_not_count(cluster):
+async def test_drill_is_blocked_by_a_reachable_standby_that_autopilot_reports_as_unhealthy(cluster):
     cluster.unhealthy = frozenset({"n2"})
     assert "unhealthy: n2" in await cluster.drills.find_blocker()
 
@@ -138,7 +138,7 @@ async def test_a_failed_step_down_aborts_the_drill(cluster):
     assert (await cluster.wait_for_outcome()).abort_reason == "no other voter could take over"
 
 
-async def test_finishing_during_the_warmup_cancels_the_fault(cluster):
+async def test_finishing_a_drill_during_the_warmup_injects_no_fault(cluster):
     await cluster.start("step-down")
     is_finished = asyncio.Event()
     cluster.probe = lambda *_: is_finished.wait()

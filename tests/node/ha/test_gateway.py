@@ -453,7 +453,7 @@ async def test_forwarded_request_is_handled_locally_or_rejected() -> None:
     assert "forward" not in harness.events  # a request is never forwarded twice
 
 
-async def test_traced_request_writes_only_in_the_term_that_its_sender_named() -> None:
+async def test_traced_request_writes_only_in_the_term_that_its_sender_specified() -> None:
     """By a later term of this node, the sender may have resent the request to another node."""
     harness = GatewayHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
@@ -512,7 +512,7 @@ async def test_internal_message_is_retried_until_the_active_node_accepts_it() ->
         (False, {"where": Where.ANY, "is_cut_off": True}, "rejected"),
     ],
 )
-async def test_outcome_header_is_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
+async def test_outcome_header_reports_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
     harness = GatewayHarness(is_active=is_active)
     vars(harness).update(changes)
     (error,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
@@ -545,7 +545,7 @@ async def test_read_across_a_restore_is_rejected_unless_it_is_node_local(is_acti
 
 
 @pytest.mark.parametrize("where", [Where.USUAL, Where.ANY, Where.ACTIVE])
-async def test_update_on_a_deposed_node_is_repeated_only_if_any_node_may_serve_it(monkeypatch, where) -> None:
+async def test_update_on_a_deposed_node_is_retried_only_if_any_node_may_serve_it(monkeypatch, where) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 60.0)
     harness = GatewayHarness(is_active=True)
     harness.where = where
@@ -588,7 +588,7 @@ async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_l
         await harness.gateway.handle_forwarded(Request(Operation.READ, "x"))
 
 
-async def test_forwarded_request_runs_in_the_term_that_its_sender_named_and_never_on_a_standby() -> None:
+async def test_forwarded_request_runs_in_the_term_that_its_sender_specified_and_never_on_a_standby() -> None:
     assert await GatewayHarness(is_active=True).gateway.handle_forwarded(Request(Operation.READ, "x", id="r", lead=3))
     with pytest.raises(ForwardRejected):
         await GatewayHarness().gateway.handle_forwarded(Request(Operation.READ, "x"))

@@ -163,7 +163,7 @@ async def test_active_node_never_removes_or_demotes_itself(active, operation, vo
     assert (active.log.history, active.roster.all()) == ([], {})
 
 
-async def test_autopilot_promotes_neither_a_joined_non_voter_nor_a_demoted_node_whatever_they_report(active):
+async def test_autopilot_never_promotes_a_non_voter_or_a_demoted_node_regardless_of_its_own_report(active):
     await active.join(JoinCandidate("reader", "reader:8201", non_voter=True))
     await active.membership.demote("c")
     for node_id in ("reader", "c"):

@@ -34,7 +34,7 @@ def test_status_of_an_older_node_or_an_invalid_echo_is_unknown(payload):
     assert set(node.tracker.describe("b").values()) == {None}
 
 
-def test_writes_after_an_echo_count_as_lag_only_once_the_echoes_stop():
+def test_writes_since_the_last_echo_count_as_lag_only_once_that_echo_is_stale():
     node = ActiveNode()
     node.tracker.record_echo(
         "b", encode_echo(RECORD, NodeStatus(applied_index=10, disk_status="low", disk_free_bytes=5))
@@ -55,7 +55,7 @@ def test_writes_after_an_echo_count_as_lag_only_once_the_echoes_stop():
     }
 
 
-def test_lag_in_seconds_starts_at_the_first_missing_entry():
+def test_lag_in_seconds_is_measured_from_the_first_missing_entry():
     node = ActiveNode()
     for _ in range(5):
         node.advance(2, 10)

@@ -99,7 +99,7 @@ async def test_stalled_peer_delays_the_failure_of_the_probe_only_once(probe_and_
     await wait_until(lambda: probe.is_failing)
 
 
-async def test_own_stall_before_the_response_arrives_is_no_failure(probe_and_log):
+async def test_local_event_loop_stall_does_not_fail_a_probe_in_flight(probe_and_log):
     probe, log = probe_and_log
     log.may_respond.clear()
     before = log.call_count

@@ -69,7 +69,7 @@ async def test_root_key_is_replaced_only_if_a_majority_of_voters_confirms_it(vot
     assert result is None if is_enough else isinstance(result, Unavailable)
 
 
-async def test_requested_root_key_goes_to_the_members_address_and_not_into_the_response() -> None:
+async def test_requested_root_key_is_sent_to_the_members_address_and_not_in_the_response() -> None:
     store = build_store("abc", {"b": {}})
     distributor = RootKeyDistributor(store, print)
     response = await distributor.handle_message(SimpleNamespace(header=ROOT_KEY_REQUEST, peer="b"))
@@ -79,7 +79,7 @@ async def test_requested_root_key_goes_to_the_members_address_and_not_into_the_r
 
 
 @pytest.mark.parametrize("is_restored", [False, True])
-def test_state_with_other_keys_seals_the_node_only_after_a_restore(is_restored) -> None:
+def test_root_key_mismatch_after_store_replacement_seals_the_node_only_after_a_restore(is_restored) -> None:
     def reject_root_key():
         raise RootKeyInvalid("other keys")
 

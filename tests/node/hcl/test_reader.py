@@ -199,7 +199,7 @@ def test_parser_makes_few_function_calls_per_token():
 
 
 @pytest.mark.integration
-def test_a_position_of_each_of_many_lines_is_found_quickly():
+def test_line_numbers_of_a_large_document_are_resolved_quickly():
     tree = parse("".join(f"k{number} = 1\n" for number in range(60_000)))
     assert [item.position.line for item in tree.items] == list(range(1, 60_001))
 

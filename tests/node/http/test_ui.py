@@ -169,7 +169,7 @@ async def test_cors_does_not_reject_the_requests_of_the_ui_itself():
             assert (await client.request(request)).status == status
 
 
-async def test_cors_compares_the_host_only_if_the_browser_does_not_name_the_site():
+async def test_cors_compares_origin_and_host_only_without_sec_fetch_site():
     async with edge(ui=True, cors=CORSSettings(("https://portal.example",))) as node:
         client = await node.connect()
         for site, status in ((b"", 200), (b"Sec-Fetch-Site: cross-site\r\n", 403)):
@@ -177,7 +177,7 @@ async def test_cors_compares_the_host_only_if_the_browser_does_not_name_the_site
             assert (await client.request(request)).status == status
 
 
-async def test_a_client_may_prefer_200_to_404():
+async def test_prefer_header_turns_a_404_into_a_200():
     async with running_node() as real, edge(real.core) as node:
         client = await node.connect()
         token, prefer = "X-Vault-Token: root", "Prefer: wait=1, not-found=200"

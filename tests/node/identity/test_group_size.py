@@ -25,7 +25,7 @@ async def group(identity):
     return group
 
 
-async def test_size_ignores_repeated_changes_and_needs_no_scan(identity, group, monkeypatch):
+async def test_group_size_ignores_duplicate_changes_and_needs_no_scan(identity, group, monkeypatch):
     add, remove = groups.add_member, groups.remove_member
     await change(identity, group.id, (add, ANN), (add, BOB), (add, ANN), (remove, EVE))
     await change(identity, group.id, (add, EVE), (remove, BOB), (remove, BOB))
@@ -33,7 +33,7 @@ async def test_size_ignores_repeated_changes_and_needs_no_scan(identity, group, 
     assert groups.count_members(identity.view, group.id) == 2
 
 
-async def test_size_is_stored_only_once_no_older_node_can_change_members(identity, store, group, monkeypatch):
+async def test_group_size_is_stored_only_once_all_nodes_are_upgraded(identity, store, group, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
         await change(identity, group.id, (groups.add_member, ANN), (groups.add_member, BOB))
@@ -43,7 +43,7 @@ async def test_size_is_stored_only_once_no_older_node_can_change_members(identit
     assert identity.view.get(keys.GROUP_SIZE + group.id) == b"3"
 
 
-async def test_stored_size_is_updated_while_the_readable_format_is_unknown(identity, store, group, monkeypatch):
+async def test_stored_group_size_is_updated_even_while_an_older_format_is_in_use(identity, store, group, monkeypatch):
     await change(identity, group.id, (groups.add_member, ANN))
     monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
     await change(identity, group.id, (groups.add_member, BOB))

@@ -49,6 +49,6 @@ def test_is_id_accepts_only_uuids():
         assert not is_id(text)
 
 
-def test_pair_round_trips():
+def test_packed_id_and_name_pair_round_trips():
     first = "11111111-2222-3333-4444-555555555555"
     assert unpack_pair(pack_pair(first, "größe")) == (first, "größe")

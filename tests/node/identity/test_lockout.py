@@ -189,7 +189,7 @@ def test_other_namespace_can_neither_unlock_nor_evict_a_locked_user(clock, monke
     assert lockout.list_locked(clock()) == {mount.accessor: ["ann"]}
 
 
-def test_setting_for_the_mount_type_overrides_the_setting_for_all(clock):
+def test_lockout_setting_for_a_mount_type_overrides_the_setting_for_all_types(clock):
     tables = module.LockoutTables({"all": {"disable_lockout": True}, "userpass": {"disable_lockout": False}})
     assert not UserLockout(clock, tables).get_rule(userpass_mount()).disabled
 

@@ -65,7 +65,7 @@ async def test_concurrent_logins_create_one_entity(identity):
     assert identity.count_entities() == 1
 
 
-async def test_a_login_that_changes_nothing_writes_nothing(identity, store):
+async def test_repeated_login_with_unchanged_metadata_causes_no_write(identity, store):
     await identity.ensure_entity(USERPASS, "ann", {"team": "red"})
     index = store.applied_index
     await identity.ensure_entity(USERPASS, "ann", {"team": "red"})
@@ -135,7 +135,7 @@ def test_invalid_id_finds_nothing(identity, entity_id):
     assert identity.get_entity_by_alias_id(entity_id) is None
 
 
-async def test_two_stores_over_one_barrier_agree(identity, store, clock):
+async def test_policy_change_through_one_store_invalidates_the_cache_of_another(identity, store, clock):
     """Cached policies must be invalidated by a change from another component or another node."""
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     other = IdentityStore(store.barrier, clock)
@@ -144,7 +144,7 @@ async def test_two_stores_over_one_barrier_agree(identity, store, clock):
     assert other.get_policies(entity_id) == ("a",)
 
 
-async def test_external_groups_follow_the_login(identity):
+async def test_external_group_memberships_are_updated_at_login(identity):
     group_id = await create_group(identity, "x", "p", kind="external")
 
     def add_alias(tx):
@@ -248,7 +248,7 @@ async def test_deleting_a_mount_deletes_its_aliases(identity):
 
 
 @pytest.mark.integration
-async def test_all_groups_apply_beyond_the_limit_but_no_more_can_be_added(identity):
+async def test_entity_above_the_group_limit_keeps_all_policies_but_cannot_join_more_groups(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
 
     def add_to_many_groups(tx):
@@ -300,7 +300,7 @@ async def test_login_that_differs_from_an_alias_only_in_case_is_denied(identity)
     assert await identity.ensure_entity(LDAP, "fran\u212a") != await identity.ensure_entity(LDAP, "frank")
 
 
-async def test_typed_name_matches_its_alias_in_any_case(identity, store):
+async def test_user_entered_name_matches_its_alias_case_insensitively(identity, store):
     ann = await identity.ensure_entity(LDAP, "Ann", is_typed=True)
     index = store.applied_index
     assert await identity.ensure_entity(LDAP, "ANN", is_typed=True) == ann
@@ -339,7 +339,7 @@ async def test_new_entity_does_not_invalidate_the_cache_of_others(identity):
     assert identity.get_policies(entity_id) == ()
 
 
-async def test_renamed_alias_keeps_its_entity_through_former_names(identity):
+async def test_renamed_alias_is_matched_by_its_former_name_and_keeps_its_entity(identity):
     """Two users shared the name Operator. The entity belongs to the one who logged in last."""
     shared = await identity.ensure_entity(LDAP, "Operator", {"name": "op1"}, is_typed=True)
     other = await identity.ensure_entity(LDAP, "op2@a", {"name": "op2"}, is_typed=True, former_names=["Operator"])
@@ -406,7 +406,7 @@ async def test_alias_that_loses_a_merge_conflict_no_longer_logs_in_as_the_entity
     assert await identity.ensure_entity(USERPASS, "anna") not in {target.id, source.id}
 
 
-async def test_changed_group_policies_apply_to_a_cached_member_at_once(identity):
+async def test_changed_group_policies_apply_to_a_cached_member_immediately(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     group_id = await create_group(identity, "g", "old", members=[entity_id])
     assert identity.get_policies(entity_id) == ("old",)
@@ -416,7 +416,7 @@ async def test_changed_group_policies_apply_to_a_cached_member_at_once(identity)
     assert identity.get_policies(entity_id) == ("new",)
 
 
-async def test_cached_guest_loses_policies_with_its_membership_and_its_active_state(identity):
+async def test_cached_guest_entity_loses_policies_when_removed_from_a_group_or_disabled(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     group_id = await create_group(identity, "g", "p", members=[entity_id])
     guest = identity.resolve(entity_id)
@@ -426,7 +426,7 @@ async def test_cached_guest_loses_policies_with_its_membership_and_its_active_st
     assert not identity.resolve_guest(dataclasses.replace(guest, is_active=False)).is_active
 
 
-async def test_guest_does_not_bring_the_policies_of_its_own_namespace(identity):
+async def test_guest_entity_has_none_of_the_policies_of_its_own_namespace(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     await set_entity(identity, entity_id, policies=("admin",))
     assert identity.resolve_guest(identity.resolve(entity_id)).policies == ()

@@ -31,7 +31,7 @@ def allow(path, *capabilities):
     return f'path "{path}" {{ capabilities = {list(capabilities)} }}'.replace("'", '"')
 
 
-async def test_folder_has_uniform_access_only_if_every_namespace_layer_is_uniform(build_acl):
+async def test_prefix_has_uniform_access_only_if_it_is_uniform_in_every_namespace_acl(build_acl):
     acl = await build_acl(allow("a/kv/home/x", "deny"), allow("kv/group/x", "deny"))
     assert [acl.is_uniform(f"kv/{name}/") for name in ("home", "group", "other")] == [False, False, True]
 
@@ -42,7 +42,7 @@ async def test_grant_of_either_layer_makes_a_mount_accessible(build_acl):
         assert [check(prefix) for prefix in ("home/", "group/", "other/")] == [True, True, False]
 
 
-async def test_permission_of_a_path_is_a_denial_in_any_namespace_layer_or_else_the_grant(build_acl):
+async def test_deny_in_any_namespace_acl_overrides_the_grants_of_the_others(build_acl):
     acl = await build_acl(allow("a/kv/*", "list"), allow("kv/denied", "deny") + allow("kv/read", "read"))
     group = acl.layers[1].acl
     for operation, path in ((Operation.LIST, "kv/denied"), (Operation.READ, "kv/read")):

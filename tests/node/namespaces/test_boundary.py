@@ -71,7 +71,7 @@ async def test_a_denial_covers_every_spelling_in_a_descendant(node):
     assert isinstance(await node.expect_error("read", "a/c/sys/policies/acl/other", token), NotFound)
 
 
-async def test_requests_in_a_descendant_count_against_the_uses_of_a_token(node):
+async def test_requests_in_a_descendant_namespace_consume_token_uses(node):
     token = await create_token(node, "a/", num_uses=2)
     for _ in range(2):
         await node.request("read", "a/c/kv/x", token)
@@ -89,7 +89,7 @@ async def test_self_paths_are_handled_in_the_namespace_of_the_token(node):
     assert isinstance(await node.expect_error("read", "a/kv/x", token), PermissionDenied)
 
 
-async def test_a_named_token_or_lease_is_authorized_in_its_own_namespace(node):
+async def test_request_about_another_token_or_lease_is_authorized_in_the_namespace_of_that_target(node):
     admin, outsider = await create_token(node, "a/"), await create_token(node, "b/")
     root_only = await create_token(node, "", 'path "sys/*" { capabilities = ["update"] }')
     lease_id = (await node.request("read", "a/c/accounts/creds", admin)).secret.lease_id
@@ -137,7 +137,7 @@ async def test_a_wrapping_token_can_be_unwrapped_from_any_namespace(node):
         ("b/", "a/c/", "../../b/kv/x"),
     ],
 )
-async def test_a_tenant_cannot_imitate_the_creation_path_of_another_namespace(node, source, addressed, expected):
+async def test_wrapping_creation_path_is_relative_to_the_namespace_of_the_lookup(node, source, addressed, expected):
     wrapped, path = (
         (await node.request("read", f"{source}kv/x", wrap=60)).wrap_info.token,
         addressed + "sys/wrapping/lookup",
@@ -207,7 +207,7 @@ async def test_preflight_in_the_token_namespace_needs_a_valid_token_and_honors_t
         ("", "absent", "new", 'no matching mount at "absent/"'),
     ],
 )
-async def test_remount_inside_a_child_names_the_namespace_option(node, prefix, source, target, advice):
+async def test_remount_inside_a_child_namespace_suggests_the_namespace_flag(node, prefix, source, target, advice):
     error = await node.expect_error("update", f"{prefix}sys/remount", **{"from": source, "to": target})
     assert isinstance(error, BadRequest)
     assert error.messages[0].endswith(advice)

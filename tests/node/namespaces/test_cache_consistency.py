@@ -80,7 +80,7 @@ class Operator:
 
 
 @pytest.mark.integration
-async def test_caches_change_no_response_in_namespaces(tmp_path):
+async def test_responses_in_namespaces_are_the_same_with_and_without_caches(tmp_path):
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     async with running_raft_node(tmp_path) as node:
         await node.request("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["p"])

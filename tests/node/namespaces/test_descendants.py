@@ -22,7 +22,7 @@ async def test_a_write_replaces_the_metadata_and_a_patch_merges_it(node):
         assert 'must not contain "/"' in (await node.expect_error(operation, "sys/namespaces/a/c")).messages[0]
 
 
-async def test_a_list_has_the_children_and_a_scan_all_descendants(node):
+async def test_list_returns_child_namespaces_and_scan_returns_all_descendants(node):
     await create_namespaces(node, "a-b")
     assert (await node.request("list", "sys/namespaces")).data["keys"] == ["a/", "a-b/", "b/"]
     assert (await node.request("list", "a/sys/namespaces")).data["key_info"]["c/"]["path"] == "a/c/"
@@ -51,7 +51,7 @@ async def test_a_mount_and_a_namespace_never_share_a_name(node):
         assert [isinstance(result, BadRequest) for result in results] == [False, True]
 
 
-async def test_a_ninth_level_is_rejected(node):
+async def test_namespace_deeper_than_eight_levels_is_rejected(node):
     await create_namespaces(node, *("b" + "/n" * depth for depth in range(1, 8)))
     assert "at most 8 levels" in (await node.expect_error("update", "b/" + "n/" * 7 + "sys/namespaces/n")).messages[0]
 
@@ -112,7 +112,7 @@ async def test_placeholder_of_vaults_cli_counts_as_an_omitted_unlock_key(node):
     assert not (await node.request("read", "sys/namespaces/a")).data["locked"]
 
 
-async def test_lock_is_neither_replaced_from_its_own_level_nor_removed_without_sudo(node):
+async def test_existing_api_lock_cannot_be_replaced_and_needs_its_unlock_key_without_sudo(node):
     admin = await create_token(node, "a/")
     operator = await create_token(node, "a/", 'path "sys/*" { capabilities = ["update"] }', "operator")
     key = (await node.request("update", f"a/{LOCK}/c", admin)).data["unlock_key"]
@@ -127,7 +127,7 @@ async def test_child_of_a_locked_namespace_cannot_be_unlocked_from_within(node):
     assert isinstance(await node.expect_error("update", f"a/c/{UNLOCK}", unlock_key=key), NamespaceLocked)
 
 
-async def test_namespace_reaches_only_itself_and_its_descendants(node):
+async def test_namespace_can_look_up_only_itself_and_its_descendants(node):
     tokens = {name: await create_token(node, f"{name}/") for name in node.ids}
     with node.core.namespaces.keep_open(node.ids["a"]) as runtime:
         descendants = runtime.components.descendants

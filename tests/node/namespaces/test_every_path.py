@@ -122,7 +122,7 @@ async def offline(monkeypatch):
 
 @pytest.mark.integration
 @pytest.mark.usefixtures("offline")
-async def test_no_path_reaches_another_namespace():
+async def test_no_route_reads_or_changes_data_of_another_namespace():
     async with running_node() as node:
         accounts = Accounts().install(node)
         own_id, _ = await create_namespaces(node, "a", "b")

@@ -68,7 +68,7 @@ async def test_tenant_and_its_children_cannot_use_all_threads_or_queue_slots(nod
     assert all(await asyncio.gather(*calls))
 
 
-async def test_one_thread_stays_reserved_for_the_root_namespace_even_if_their_requests_are_canceled(release):
+async def test_one_thread_stays_reserved_for_the_root_namespace_even_if_tenant_requests_are_canceled(release):
     pool, started = ThreadPool("long", ENGINE_THREADS), threading.Semaphore(0)
     for _ in range(2):
         calls = [
@@ -128,7 +128,7 @@ async def test_openapi_document_is_built_in_slices_and_once_for_concurrent_reque
     assert len(set(iterations)) == len(iterations)
 
 
-async def test_watch_yields_between_its_paths_in_every_check(node, monkeypatch):
+async def test_watch_yields_to_the_event_loop_between_its_paths(node, monkeypatch):
     iterations = record_iterations(monkeypatch, watch, "_get_path_index")
     task = asyncio.create_task(run_watch(node, "root", {f"kv/{number}": 0 for number in range(10)}))
     while not len(node.core.components.watchers):
@@ -139,7 +139,7 @@ async def test_watch_yields_between_its_paths_in_every_check(node, monkeypatch):
 
 
 @pytest.mark.parametrize("is_revoked", [False, True])
-async def test_watch_sees_a_write_and_a_revocation_between_the_slices_of_its_first_check(node, monkeypatch, is_revoked):
+async def test_watch_detects_a_write_or_a_revocation_during_its_initial_check(node, monkeypatch, is_revoked):
     token = await create_token(node, "a/")
     iterations = record_iterations(monkeypatch, watch, "_get_path_index")
     paths = [f"kv/{number}" for number in range(256)]

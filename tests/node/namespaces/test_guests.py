@@ -67,7 +67,7 @@ async def test_a_merged_entity_keeps_its_memberships(node):
 
 
 @pytest.mark.parametrize(("denying", "path"), [("", "a/c/kv/*"), ("a/c/", "*")])
-async def test_a_denial_in_any_namespace_wins(node, denying, path):
+async def test_deny_in_any_namespace_overrides_grants(node, denying, path):
     ann = await log_in(node)
     await write_group(node, "a/", "readers", READ_KV, member_entity_ids=[ann.entity_id])
     rules = f'path "{path}" {{ capabilities = ["deny"] }}'
@@ -155,7 +155,7 @@ async def test_denial_of_a_group_hides_a_name_that_the_token_namespace_allows_li
 
 
 @pytest.mark.parametrize("denial", ["", 'path "a/sys/*" { capabilities = ["deny"] }'], ids=["no rule", "denied"])
-async def test_self_path_of_a_descendant_needs_a_rule_in_the_token_namespace_and_no_denial(node, denial):
+async def test_capabilities_self_in_a_descendant_needs_a_grant_in_the_token_namespace_and_no_deny(node, denial):
     await node.policy("guest", READ_KV + denial)
     created = await node.request("update", "auth/token/create", policies=["guest"], no_default_policy=not denial)
     error = await node.expect_error("update", "a/sys/capabilities-self", created.auth.client_token, paths=["kv/x"])

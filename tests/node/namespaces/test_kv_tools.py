@@ -28,7 +28,7 @@ async def list_secrets(node):
 
 
 @pytest.mark.parametrize("home", ["", "a/"])
-async def test_each_tool_changes_only_its_namespace(node, home):
+async def test_undo_move_and_trash_restore_change_only_their_own_namespace(node, home):
     token, before = await create_token(node, home), format_micros(micros(node.time))
     node.time += 1
     await node.request("delete", "a/kv/metadata/team/db", token)
@@ -51,14 +51,14 @@ async def test_a_move_cannot_cross_namespaces(node):
     assert isinstance(await node.expect_error("update", "a/sys/undo/snapshot"), (BadRequest, NotFound))
 
 
-async def test_the_rules_of_an_ancestor_apply_to_each_path(node):
+async def test_move_by_a_token_of_an_ancestor_namespace_is_authorized_for_each_path(node):
     rules = {"a/sys/move": "update", "a/kv/metadata/team/*": "list delete", "a/kv/data/shop/*": "create read"}
     error = await node.expect_error("update", "a/sys/move", await create_token(node, "", build_policy(rules)), **MOVE)
     assert isinstance(error, PermissionDenied)
     assert 'lacks "read" on kv/data/team/db' in error.messages[0]
 
 
-async def test_an_idle_namespace_empties_its_trash(node):
+async def test_trash_of_an_idle_namespace_is_emptied_after_the_retention_period(node):
     await node.request("update", "b/sys/mounts/kept", type="kv-v2")
     await node.request("update", "b/kept/data/db", data={"a": "b"})
     await node.request("delete", "b/kept/metadata/db")

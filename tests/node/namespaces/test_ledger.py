@@ -149,7 +149,7 @@ async def test_a_tenant_at_its_byte_limit_can_shrink_and_revoke_but_not_grow(nod
         ("withdraw", True, True),
     ],
 )
-async def test_the_pattern_exempts_a_plugin_path_from_the_byte_limit_unless_it_declares_otherwise(
+async def test_plugin_path_is_exempt_from_the_byte_limit_by_its_pattern_unless_it_declares_otherwise(
     pattern, frees_storage, is_exempt
 ):
     async def store_record(engine, _request):
@@ -168,7 +168,7 @@ async def test_the_pattern_exempts_a_plugin_path_from_the_byte_limit_unless_it_d
             await node.request("update", f"a/plugin/{pattern}")
 
 
-async def test_only_stored_certificates_can_be_revoked_beyond_the_reserve(node, monkeypatch):
+async def test_only_stored_certificates_can_be_revoked_once_the_revocation_reserve_is_exhausted(node, monkeypatch):
     monkeypatch.setattr(ledger, "REVOCATION_RESERVE_BYTES", 2000)
     await node.request("update", "a/c/sys/mounts/pki", type="pki")
     await node.request("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")

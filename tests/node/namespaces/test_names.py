@@ -33,7 +33,7 @@ def test_lookup_accepts_exactly_the_names_that_creation_does(name):
         assert is_valid_name(name)
 
 
-def test_only_an_id_after_the_last_dot_is_a_suffix():
+def test_namespace_suffix_is_parsed_only_from_a_valid_id_after_the_last_dot():
     token = ids.generate_service_token()
     assert parse_suffix(token + ".aB3dE6") == "aB3dE6"
     assert {parse_suffix(text) for text in (token, "", ".", "x.aB3dE", "x.aB3dE67", "x.a/../b", "x.aB3dEé")} == {""}

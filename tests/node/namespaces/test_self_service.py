@@ -40,7 +40,7 @@ async def start_watch(node, prefix, token, name, field="paths"):
 @pytest.mark.parametrize(
     ("home", "prefix", "path"), [("a/c/", "a/c/", "kv/x"), ("", "a/c/", "kv/x"), ("a/", "a/", "c/kv/x")]
 )
-async def test_a_watch_reports_its_namespace_even_after_an_eviction(node, home, prefix, path):
+async def test_watch_reports_a_change_even_after_its_namespace_is_evicted_from_the_cache(node, home, prefix, path):
     token = await create_token(node, home)
     task, sibling = await start_watch(node, prefix, token, path), await start_watch(node, "b/", "root", "kv/x")
     node.core.namespaces.evict(node.ids["a/c"])
@@ -68,7 +68,7 @@ async def test_a_watch_needs_the_permission_in_the_namespace_of_the_path(node):
     assert isinstance(await node.expect_error("update", "b/sys/watch", token, paths={"kv/x": None}), PermissionDenied)
 
 
-async def test_a_lock_and_a_deletion_end_a_watch(node):
+async def test_locking_or_deleting_a_namespace_terminates_its_watches(node):
     inside, above = await start_watch(node, "a/c/", "root", "kv/x"), await start_watch(node, "", "root", "a/kv/x")
     await node.request("update", "sys/namespaces/api-lock/lock/a")
     assert ((await inside)["ended"], (await above)["refused"]) == (LOCKED, {"a/kv/x": DENIED})
@@ -123,7 +123,7 @@ async def test_an_explanation_names_the_rule_that_decides_for_a_guest(node, root
         assert isinstance(await node.expect_error("read", "a/c/kv/x", token), PermissionDenied)
 
 
-async def test_a_tenant_explains_its_own_tokens_and_policies_only(node):
+async def test_explain_in_a_namespace_accepts_only_its_own_tokens(node):
     admin, reader = await create_token(node, "a/"), await create_token(node, "a/", build_policy({"kv/*": "read"}), "r")
 
     async def explain(**fields):
@@ -140,7 +140,7 @@ async def test_a_tenant_explains_its_own_tokens_and_policies_only(node):
         assert (await explain(token=token))["reason"] == "invalid_token"
 
 
-async def test_a_search_covers_one_namespace_with_the_rules_of_all_levels(node):
+async def test_search_covers_one_namespace_and_applies_the_policies_of_its_ancestors(node):
     for path in ("a/kv/open", "a/kv/hidden", "b/kv/open-b", "kv/open-root", "a/c/kv/open-c"):
         await node.request("update", path, value="v")
     guest = await create_guest(node, {"a/kv/hidden": "deny"}, {"kv/*": "list"})

@@ -40,7 +40,7 @@ CALLS = {
 
 
 @pytest.mark.parametrize("kind", CALLS)
-async def test_a_tenant_exhausts_only_its_own_outgoing_calls(kind, monkeypatch):
+async def test_limit_on_outgoing_calls_applies_to_each_tenant_separately(kind, monkeypatch):
     server = SlowServer()
     monkeypatch.setattr(transport, "exchange", server.respond)
     monkeypatch.setitem(challenges._VALIDATORS, "slow", server.respond)

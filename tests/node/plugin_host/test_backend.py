@@ -90,7 +90,7 @@ async def test_plugin_gets_only_authorized_requests_and_no_secret_of_the_node(no
     assert "quota exceeded" in str(await node.expect_error("update", "team/fake/items/b", value="x" * 20_000))
 
 
-async def test_lease_is_limited_and_a_secret_without_a_lease_is_revoked(node):
+async def test_plugin_lease_is_capped_by_the_mount_ttl_and_a_secret_without_a_lease_is_revoked(node):
     reply = encode_reply(secret=PluginSecret(YEAR, '{"user": "a"}'), data='{"password": "p"}')
     secret = (await node.request("read", "fake/creds", reply=reply)).secret
     assert secret.ttl == 3600
@@ -123,7 +123,7 @@ async def test_lease_is_limited_and_a_secret_without_a_lease_is_revoked(node):
     assert (await node.request("read", "fake/items/rollback")).data["path"] == ""
 
 
-async def test_login_is_limited_like_that_of_a_built_in_method(node):
+async def test_plugin_login_has_the_same_limits_as_a_built_in_auth_method(node):
     await node.request("update", "sys/auth/fake", type="fake", config={"max_lease_ttl": "1h"})
     reply = encode_reply(auth=PluginAuth(YEAR, policies=["Root"]))
     assert "cannot create root tokens" in str(await node.expect_error("update", "auth/fake/login", "", reply=reply))
@@ -175,7 +175,7 @@ async def test_raw_body_is_wrapped_and_the_shorter_wrapping_ttl_applies(node):
     assert json.loads(unwrapped.raw.body)["data"] == raw
 
 
-async def test_garbage_and_a_hanging_handler_fail_only_their_request(node, monkeypatch):
+async def test_invalid_reply_or_hanging_handler_fails_only_its_own_request(node, monkeypatch):
     pid = (await node.request("read", "fake/describe")).data["pid"]
     monkeypatch.setattr(rpc, "MESSAGE_BYTES_MAX", 10_000)
     for operation, reply, reason in [
@@ -211,7 +211,7 @@ async def test_request_that_crashes_the_plugin_is_not_repeated(node):
     assert request.has_effect  # so the gateway does not forward it again
 
 
-async def test_backend_of_an_ended_term_or_a_disabled_mount_cannot_write(node, monkeypatch):
+async def test_plugin_of_a_former_term_or_a_disabled_mount_cannot_write_to_storage(node, monkeypatch):
     await node.request("read", "fake/describe")
     components = node.core.components
     engine = components.router.find("fake/").engine

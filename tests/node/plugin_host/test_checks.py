@@ -70,7 +70,7 @@ def test_catalog_entry_cannot_override_the_protocol_variables():
         ("1|5|unix|/d/s|grpc|", "certificate"),
     ],
 )
-def test_handshake_needs_the_protocol_the_directory_and_a_certificate(line, reason):
+def test_handshake_is_rejected_for_a_wrong_protocol_socket_directory_or_certificate(line, reason):
     der = ssl.PEM_cert_to_DER_cert(handshake.generate_credentials().certificate)
     encoded, environment = base64.b64encode(der).decode().rstrip("="), handshake.build_environment(BINARY, {}, "/d", "")
     assert handshake.parse_handshake(f"1|5|unix|/d/s|grpc|{encoded}".encode(), BINARY, environment) == ("/d/s", der)
@@ -79,7 +79,7 @@ def test_handshake_needs_the_protocol_the_directory_and_a_certificate(line, reas
 
 
 @pytest.mark.parametrize("is_server", [False, True])
-def test_tls_context_requires_the_certificate_of_the_plugin_alone(is_server):
+def test_tls_context_trusts_only_the_certificate_of_the_plugin(is_server):
     der = ssl.PEM_cert_to_DER_cert(handshake.generate_credentials().certificate)
     context = handshake.create_tls_context(handshake.generate_credentials(), der, is_server=is_server)
     assert (context.verify_mode, context.get_ca_certs(binary_form=True)) == (ssl.CERT_REQUIRED, [der])
@@ -111,7 +111,7 @@ async def test_output_is_sanitized_truncated_and_limited(monkeypatch):
         ("*", ["", "a/b"], []),
     ],
 )
-def test_special_path_matches_as_in_vault(pattern, matching, others):
+def test_special_path_patterns_match_as_in_vault(pattern, matching, others):
     assert [path for path in matching + others if paths.matches_special_path(pattern, path)] == matching
 
 

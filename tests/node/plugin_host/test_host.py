@@ -91,7 +91,7 @@ async def test_node_that_is_not_active_starts_no_plugin(host, tmp_path):
         await host.open(install_fake_plugin(tmp_path), "mount")
 
 
-async def test_inspection_reports_the_kind_and_the_version(host, tmp_path):
+async def test_inspect_returns_the_plugin_type_and_version(host, tmp_path):
     binary = install_fake_plugin(tmp_path, kind="auth", env=("PLUGIN_VERSION=v1.2.3",))
     assert await host.inspect(replace(binary, kind="")) == ("auth", "v1.2.3")
 
@@ -118,7 +118,7 @@ async def test_process_limit_rejects_a_new_process_but_not_a_shared_one(host, tm
         await host.open(other, "other")
 
 
-async def test_reload_also_ends_a_plugin_that_is_starting(host, tmp_path):
+async def test_reload_also_stops_a_plugin_that_is_starting(host, tmp_path):
     opening = asyncio.create_task(host.open(install_fake_plugin(tmp_path), "mount"))
     await asyncio.sleep(0)
     await host.reload(lambda _: True)
@@ -147,7 +147,7 @@ asyncio.run(host.open(PluginBinary("fake", "secret", "fake", sys.argv[2]), "moun
 """
 
 
-def test_grpc_is_imported_late_and_a_killed_node_leaves_no_process_or_directory(tmp_path):
+def test_grpc_is_imported_lazily_and_a_killed_node_leaves_no_process_or_directory(tmp_path):
     marker = tmp_path / "directory"
     binary = install_script(tmp_path, f"#!/bin/sh\n(sleep 600; :) &\necho $TMPDIR > {marker}\nsleep 600\n")
     with subprocess.Popen([sys.executable, "-c", NODE, tmp_path, binary.sha256]) as node:

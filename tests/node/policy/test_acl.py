@@ -182,7 +182,7 @@ def test_wrapping_ttl_must_be_within_the_bounds():
     assert [is_allowed("max", ttl) for ttl in (None, 200, 201)] == [False, True, False]
 
 
-def test_merged_bounds_take_the_lowest_and_may_exclude_everything():
+def test_merged_wrapping_ttl_bounds_take_the_lowest_and_may_deny_every_ttl():
     acl = compile_acl(
         'path "a" { capabilities = ["read"] min_wrapping_ttl = "10s" max_wrapping_ttl = "20s" }',
         'path "a" { capabilities = ["read"] max_wrapping_ttl = "5s" }',
@@ -298,7 +298,7 @@ def test_mount_access_requires_a_granting_rule_below_the_mount(text, mount, visi
     assert compile_acl(text).has_mount_access(mount) == visible
 
 
-def test_very_long_paths_are_decided_against_many_rules():
+def test_very_long_path_is_evaluated_correctly_against_many_rules():
     text = "".join(format_rule(f"kv/{n}/+/x", "read") + format_rule(f"kv/{'a' * n}*", "read") for n in range(300))
     acl = compile_acl(text)
     assert acl.check(Operation.READ, "kv/" + "a" * 50_000).allowed

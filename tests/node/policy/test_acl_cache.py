@@ -48,7 +48,7 @@ def measure_retained_bytes(work):
         gc.enable()
 
 
-def test_names_without_a_policy_do_not_compile_another_set():
+def test_nonexistent_policy_names_reuse_the_cached_acl():
     texts, generation = {"long": build_policy("kN/+/x", 3)}, [0]
     cache = create_cache(texts, lambda: generation[0])
     acl = cache.get_acl(("long",))

@@ -31,13 +31,13 @@ def test_another_policy_never_lifts_a_control_group(controlled, other):
 
 
 @pytest.mark.parametrize("exemption", ["kv/x", "kv/{{identity.entity.name}}"])
-def test_more_specific_rule_of_the_same_or_the_default_policy_exempts(exemption):
+def test_more_specific_rule_in_the_same_or_the_default_policy_lifts_a_control_group(exemption):
     controlled, exempt = build_rule("kv/*", ""), build_rule(exemption)
     assert [decide(path, a=controlled + exempt) for path in ("kv/x", "kv/y")] == ["allow", "approve"]
     assert [decide(path, a=controlled, default=exempt) for path in ("kv/x", "kv/y")] == ["allow", "approve"]
 
 
-def test_control_group_grants_nothing_that_is_denied_or_lacks_its_capability():
+def test_control_group_does_not_override_a_deny_or_a_missing_capability():
     assert decide("kv/x", a=build_rule("kv/*", ""), b=build_rule("kv/x", capabilities='"deny"')) == "deny"
     assert decide("kv/x", "delete", a=build_rule("kv/*", "")) == "deny"
 

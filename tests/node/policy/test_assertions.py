@@ -35,11 +35,11 @@ PASSING = """test "app" {
 FAILING = '\ntest "no writes" { policies = ["app"] deny = ["write secret/data/app/db"] }'
 
 
-def test_templates_parameters_and_sudo_are_evaluated():
+def test_policy_tests_evaluate_templates_parameters_and_sudo():
     assert run_policy_tests({"dir/app.hcl": APP, "t.hcl": PASSING}, 0) == {"tests": 1, "assertions": 8, "failures": []}
 
 
-def test_write_assertion_requires_agreement_of_create_and_update():
+def test_write_assertion_requires_the_same_result_for_create_and_update():
     for text in (FAILING, FAILING.replace("deny", "allow")):
         [failure] = run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)["failures"]
         assert (failure["test"], failure["line"]) == ("no writes", 2)
@@ -66,7 +66,7 @@ def test_policy_tests_can_be_written_in_json():
         ("", "no file has a block"),
     ],
 )
-def test_mistakes_are_errors_and_never_passing_tests(text, message):
+def test_invalid_test_file_is_an_error_and_never_passes(text, message):
     with pytest.raises(TestsInvalid, match=message):
         run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)
 
@@ -103,7 +103,7 @@ def test_an_unrelated_json_file_is_named_in_a_readable_error(tmp_path):
     assert (code, "package.json is neither a policy nor a test" in text, "\\" in text) == (1, True, False)
 
 
-def test_the_command_reads_directories_and_files_as_editors_save_them(tmp_path):
+def test_command_reads_directories_and_files_with_a_bom_or_crlf(tmp_path):
     (tmp_path / "tests").mkdir()
     (tmp_path / "app.hcl").write_bytes(b"\xef\xbb\xbf" + APP.replace("\n", "\r\n").encode())
     (tmp_path / "tests" / "app.hcl").write_text(PASSING)
@@ -116,7 +116,7 @@ def test_the_command_reads_directories_and_files_as_editors_save_them(tmp_path):
     assert run_command(tmp_path / "absent.hcl")[0] == 1
 
 
-async def test_the_api_gives_the_same_report():
+async def test_api_returns_the_same_report_as_the_local_test_runner():
     files = {"app.hcl": APP, "t.hcl": FAILING}
     async with running_node() as node:
         assert (await node.request("update", "sys/policies/test", files=files)).data == run_policy_tests(files, 0)

@@ -38,7 +38,7 @@ def test_control_group_is_parsed_from_json(stanza):
 
 
 @pytest.mark.parametrize("key", ["self_auth_allowed", "self_authorization"])
-def test_all_stanzas_of_a_rule_apply_with_their_own_options(key):
+def test_all_control_group_stanzas_of_a_rule_apply_with_their_own_options(key):
     factor = 'factor "b" { controlled_capabilities = ["read", "delete"]\n identity { group_ids = ["i"] approvals = 1 }}'
     policy = parse_block(
         f'control_group {{ ttl = "1h"\n {FACTOR} }} control_group {{ ttl = 60 {key} = true {factor} }}'
@@ -73,7 +73,7 @@ def test_invalid_condition_is_accepted_as_a_deny_rule_with_a_warning(extra, reas
     assert reason in policy.warnings[0]
 
 
-def test_names_of_repeated_lists_are_combined():
+def test_repeated_mfa_methods_lists_are_merged():
     rule = parse_block('mfa_methods = ["a"]\n mfa_methods = ["b", "a"]\n subscribe_event_types = ["kv*"]').rules[0]
     assert (rule.mfa_methods, rule.subscribe_event_types) == (("a", "b"), ("kv*",))
 

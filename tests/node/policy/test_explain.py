@@ -87,7 +87,7 @@ def test_json_policies_have_line_numbers():
     assert explain_text(text, "read", "b")["summary"] == 'Allowed by policy "app", line 3.'
 
 
-def test_deny_is_named_without_a_suggestion():
+def test_explicit_deny_is_reported_without_a_suggested_rule():
     result = explain_text('path "a" { capabilities = ["read"] }\npath "a" { capabilities = ["deny"] }', "read", "a")
     assert (result["reason"], result["suggested_rule"]) == ("explicit_deny", "")
     assert ([rule["line"] for rule in result["rules"]], result["overridden_rules"][0]["line"]) == ([2], 1)
@@ -103,7 +103,7 @@ def test_deny_is_named_without_a_suggestion():
         ('max_wrapping_ttl = "1m"', {}, "max_wrapping_ttl", ""),
     ],
 )
-def test_constraint_is_named_but_no_value(constraint, options, name, parameter):
+def test_violated_parameter_constraint_is_reported_without_the_value(constraint, options, name, parameter):
     result = explain_text(f'path "a" {{\ncapabilities = ["update"]\n{constraint}\n}}', "update", "a", **options)
     assert (result["reason"], result["constraint"]) == ("constraint", {"name": name, "parameter": parameter})
     assert name in result["summary"]
@@ -118,14 +118,14 @@ def test_templates_are_shown_rendered_or_as_skipped():
     assert (denied["reason"], denied["rules"][0]["resolved_path"]) == ("explicit_deny", "home/+/*")
 
 
-def test_suggestion_expires_with_the_rule_that_it_repeats():
+def test_suggested_rule_keeps_the_expiration_of_the_rule_that_it_extends():
     text = 'path "a/*" {\ncapabilities = ["delete"]\nexpiration = "2030-01-01T00:00:00Z"\n}'
     assert 'expiration = "2030-01-01T00:00:00Z"' in explain_text(text, "read", "a/b")["suggested_rule"]
     assert explain_text(text, "delete", "a/b", now=2e9)["skipped_rules"][0]["reason"] == "expired"
 
 
 @pytest.mark.parametrize("path", ["a/*", "a/+/b", "a/{{identity.entity.id}}"])
-def test_no_suggestion_for_a_path_that_would_be_a_pattern(path):
+def test_no_rule_is_suggested_for_a_path_with_wildcards_or_templates(path):
     assert explain_text("", "read", path)["suggested_rule"] == ""
 
 

@@ -113,7 +113,7 @@ def test_hcl_and_json_variants_parse_to_the_same_rule(text):
     assert (rule.path, rule.capabilities) == ("x", c.READ)
 
 
-def test_json_rules_may_hold_nothing_but_objects():
+def test_json_rule_with_only_nested_objects_is_parsed():
     (rule,) = parse_policy("p", '{"path": {"x": {"allowed_parameters": {"a": []}}}}').rules
     assert rule.allowed == {"a": ()}
 

@@ -48,7 +48,7 @@ def compile_rules(*bodies):
 @pytest.mark.parametrize(
     "constraint", ["allowed_parameters = { x = [] }", "denied_parameters = { y = [] }", 'required_parameters = ["x"]']
 )
-def test_each_parameter_constraint_applies_after_an_allowed_request(operation, constraint):
+def test_parameter_constraints_still_apply_after_an_allowed_request(operation, constraint):
     acl = compile_rules(f'capabilities = ["read", "create", "update", "patch"] {constraint}', 'capabilities = ["read"]')
     assert [acl.check(Operation(operation), "a", {name: 1}).allowed for name in "xyx"] == [True, False, True]
 

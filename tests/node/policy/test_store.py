@@ -101,7 +101,7 @@ async def test_policy_changes_take_effect_immediately(policies):
     assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
 
 
-async def test_templates_follow_the_identity(policies):
+async def test_templated_policy_is_rendered_for_each_entity_and_follows_a_rename(policies):
     await policies.write("own", OWN)
     ann, bob = IdentityContext("e1", "ann"), IdentityContext("e2", "bob")
     assert policies.get_acl(("own",), ann).capabilities("own/ann") == ["read"]

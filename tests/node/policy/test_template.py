@@ -65,7 +65,7 @@ def test_templated_name_never_widens_a_policy_path(name):
         assert not set(name) & set("/+*")
 
 
-def test_unresolved_blocks_are_dropped_and_others_stay():
+def test_rule_with_an_unresolved_template_is_dropped_and_other_rules_still_apply():
     text = (
         'path "id/{{identity.entity.id}}/*" { capabilities = ["read"] }'
         'path "none/{{identity.entity.metadata.none}}" { capabilities = ["read"] }'

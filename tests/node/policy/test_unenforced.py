@@ -29,7 +29,7 @@ def test_restricted_path_is_denied_despite_an_equal_or_broader_rule(restriction,
     assert compile_texts(*reversed(texts)).capabilities("kv/x") == ["deny"]
 
 
-def test_more_specific_rule_still_grants():
+def test_more_specific_rule_overrides_a_rule_with_an_unenforced_restriction():
     acl = compile_texts(build_rule("kv/*", RESTRICTIONS[0]), build_rule("kv/x"))
     assert (acl.capabilities("kv/x"), acl.capabilities("kv/y")) == (["read"], ["deny"])
 
@@ -49,7 +49,7 @@ def test_restricted_rule_stops_denying_when_it_expires():
         ({"control_group": [{"factor": [{"ops": [{"identity": [{"approvals": 1}]}]}]}]}, "deny"),
     ],
 )
-def test_only_a_restriction_that_is_set_denies_in_json(restriction, expected):
+def test_json_restriction_denies_only_if_it_is_not_empty(restriction, expected):
     policy = parse_policy("p", json.dumps({"path": {"kv/x": {"capabilities": ["read"], **restriction}}}))
     assert compile_policies([policy]).capabilities("kv/x") == [expected]
     assert bool(policy.warnings) == (expected == "deny")

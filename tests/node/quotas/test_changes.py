@@ -4,7 +4,7 @@ from support.harness.node import running_node
 from support.samples.crowds import put_all
 
 
-async def test_written_and_deleted_keys_are_listed_once():
+async def test_list_changes_returns_each_written_or_deleted_key_once():
     async with running_node() as node:
         view = node.core.components.barrier.view("test/")
         names = [f"{number:03}" for number in range(128)]

@@ -30,7 +30,7 @@ async def test_exempt_path_is_a_prefix_only_if_it_ends_in_a_slash_or_a_glob(sett
         assert isinstance(await node.expect_error("read", "cubbyhole/ab", address="10.0.0.2"), NotFound)
 
 
-async def test_rewritten_rule_resets_its_counts_each_time():
+async def test_rewriting_a_quota_resets_its_counters():
     async with running_node() as node:
         for _ in range(3):  # only the first write causes a scan of all rules
             await node.request("update", "sys/quotas/rate-limit/q", rate=1, interval="1h", path="cubbyhole/")
@@ -73,7 +73,7 @@ async def test_process_that_missed_many_changes_loads_them_all(stores, count):
     assert len(reader.list_names()) == count + 1
 
 
-async def test_unrecorded_change_is_loaded(stores, store):
+async def test_quota_written_without_a_change_record_is_still_loaded(stores, store):
     writer, reader = stores
     await load_first_rule(writer, reader)
     await put_all(store.barrier.view("sys/quota/rate-limit/"), [("raw", msgspec.msgpack.encode(create_rule("raw")))])

@@ -51,7 +51,7 @@ async def test_consul_tags_and_check_reflect_the_active_and_sealed_state(consul)
     assert consul.services == consul.checks == {}
 
 
-async def test_renewal_is_one_request_and_the_check_turns_critical_without_it(consul):
+async def test_ttl_check_is_renewed_with_one_request_and_turns_critical_without_renewal(consul):
     registration = create_consul_registration(consul, check_timeout=6.0)
     await registration.publish(ACTIVE)
     request_count = len(consul.requests)
@@ -101,7 +101,7 @@ async def test_consul_is_reached_over_a_unix_socket_with_a_rotating_token_file(t
         await registration.publish(ACTIVE)
 
 
-async def test_an_empty_service_address_leaves_the_address_to_consul(consul):
+async def test_empty_service_address_is_registered_as_empty(consul):
     await create_consul_registration(consul, service_address="").publish(ACTIVE)
     assert consul.services[ID]["Address"] == ""
 

@@ -97,7 +97,7 @@ async def test_token_is_invalid_once_the_request_is_handled(node):
     assert isinstance(await node.expect_error("read", SECRET, token), InvalidToken)
 
 
-async def test_policies_apply_and_only_a_failed_login_is_marked(node):
+async def test_policies_apply_and_only_a_failed_login_sets_the_failure_header(node):
     await node.policy("ci", 'path "other/*" { capabilities = ["read"] }')
     with pytest.raises(PermissionDenied) as denied:
         await send(node, HEADERS)
@@ -218,7 +218,7 @@ async def test_rule_with_a_control_group_rejects_the_request(node):
     assert not node.core.components.approvals.store.list_keys()
 
 
-async def test_login_mfa_needs_its_header_and_the_active_node(node, monkeypatch):
+async def test_login_mfa_requires_the_mfa_header_and_the_active_node(node, monkeypatch):
     method, authenticator = await enroll_in_totp(node)
     await node.request("update", "identity/mfa/login-enforcement/a", mfa_method_ids=method, auth_method_types="jwt")
     with pytest.raises(PermissionDenied, match="use the X-Vault-MFA header"):
@@ -271,14 +271,14 @@ async def test_login_cannot_leave_a_listeners_chroot(node):
         await send(node, headers, path="sys/auth")
 
 
-async def test_request_can_be_repeated_after_the_boundary_has_rewritten_it(node):
+async def test_request_with_a_namespace_prefix_can_be_dispatched_twice(node):
     await create_namespaces(node, "a")
     request = build_request(HEADERS, path="a/sys/auth")
     for _ in range(2):
         assert (await node.core.dispatcher.handle(request)).data
 
 
-async def test_request_for_this_node_is_not_forwarded_when_its_login_needs_the_active_node(node, monkeypatch):
+async def test_node_local_request_is_not_forwarded_when_its_login_needs_the_active_node(node, monkeypatch):
     await mount_scripted(node)
     act_as_standby(node, monkeypatch)
     request = build_request(build_inline_headers("auth/scripted/login"), "update", "sys/seal")
@@ -287,7 +287,7 @@ async def test_request_for_this_node_is_not_forwarded_when_its_login_needs_the_a
     assert request.declaration.where.value == "own"
 
 
-async def test_request_is_neither_replayed_nor_forwarded_to_an_older_node(node, monkeypatch):
+async def test_inline_auth_request_is_never_replayed_and_not_forwarded_to_an_older_node(node, monkeypatch):
     inline = InlineAuthenticator(node.core.namespaces)
     assert inline.is_replayable(build_request({}, "update"))
     assert not inline.is_replayable(build_request(HEADERS, "update"))

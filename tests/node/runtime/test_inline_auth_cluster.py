@@ -37,7 +37,7 @@ def test_standby_forwards_a_first_login_and_a_write_and_serves_later_reads(clust
     assert standby.request("GET", "sys/mounts", headers=headers).status == 200
 
 
-def test_failed_login_is_marked_after_forwarding(cluster):
+def test_failed_login_sets_the_failure_header_after_forwarding(cluster):
     response = cluster.standbys()[0].request("PUT", "kv/data/b", {}, headers=build_inline_headers("auth/jwt/login"))
     assert response.status == 400
     assert {name.lower(): value for name, value in response.headers.items()}["x-vault-inline-auth-failed"] == "true"

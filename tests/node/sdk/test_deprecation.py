@@ -62,7 +62,7 @@ def test_deprecated_name_keeps_its_value(module, name, value):
         assert run_import(f"from strongroom_node.sdk.{module} import {name}")[name] == value
 
 
-def test_released_records_of_an_aws_key_rotation_keep_their_prefix():
+def test_deprecated_aws_rotation_records_keep_their_storage_prefix():
     with pytest.warns(DeprecationWarning, match="CHANGE is deprecated"):
         assert run_import("from strongroom_node.sdk.aws_rotation import CHANGE")["CHANGE"].prefix == "root-rotation"
 
@@ -71,7 +71,7 @@ def test_released_records_of_an_aws_key_rotation_keep_their_prefix():
     ("function", "keyword"),
     [(Connection.search, "asked"), (ProviderCache, "ask"), (bind_functions, "given"), (Reservation.give_up, "name")],
 )
-def test_signature_has_the_deprecated_keyword(function, keyword):
+def test_function_signature_includes_the_deprecated_keyword(function, keyword):
     assert keyword in inspect.signature(function).parameters
 
 
@@ -101,7 +101,7 @@ def test_star_import_of_a_moved_module_has_its_names():
 
 
 @pytest.mark.integration
-def test_every_moved_module_has_a_successor_and_no_file():
+def test_every_moved_module_is_importable_under_its_old_name_without_a_file():
     for name in MOVED_MODULES:
         assert not hasattr(importlib.import_module(f"strongroom_node.sdk.{name}"), "__file__")
 
@@ -135,7 +135,7 @@ def test_deprecated_method_calls_its_replacement_and_warns_at_the_caller():
     assert [warning.filename for warning in caught] == [__file__]
 
 
-def test_records_accept_and_offer_their_prefix_under_the_deprecated_name():
+def test_records_accept_and_expose_their_prefix_under_the_deprecated_name():
     with pytest.warns(DeprecationWarning, match="use prefix$"):
         assert Records(folder="role/", kind=TokenParams).folder == "role/"
 

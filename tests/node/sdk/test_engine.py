@@ -40,7 +40,7 @@ async def test_record_reads_omit_secret_fields(node, server):
     assert (await node.request("list", "accounts/roles")).data["keys"] == ["dev"]
 
 
-async def test_errors_report_their_cause(node):
+async def test_invalid_config_unknown_role_and_server_rejection_have_distinct_errors(node):
     assert isinstance(await node.expect_error("update", "accounts/config", port=0), BadRequest)
     assert (await node.expect_error("read", "accounts/creds/other")).messages == ("unknown role",)
     await node.request("update", "accounts/roles/dev", group="nobody")

@@ -42,7 +42,7 @@ class RecordingIntent:
         ([None], "begin", True, "begin drop"),
     ],
 )
-async def test_a_failed_creation_cleans_up_only_after_a_known_outcome(errors, failing, has_undo, steps):
+async def test_failed_creation_is_cleaned_up_only_if_its_outcome_is_known(errors, failing, has_undo, steps):
     intent = RecordingIntent(failing)
 
     async def create():

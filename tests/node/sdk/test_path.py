@@ -47,7 +47,7 @@ def test_later_pattern_matches_if_only_it_supports_the_operation():
     assert match_path("roles/x", Operation.DELETE) == ("roles/{name}", {"name": "x"})
 
 
-def test_a_newline_does_not_end_a_segment():
+def test_trailing_newline_is_not_ignored_when_matching_a_path():
     assert match_path("users/ann\n") == ("users/{name}", {"name": "ann\n"})
     assert match_path("config\n") is None
 

@@ -54,7 +54,7 @@ async def mount():
         await store.close()
 
 
-def test_every_kind_has_an_example():
+def test_every_record_type_has_an_example_for_the_shared_suite():
     names = ("identity", "token", *SECRETS, *auth.BUILTIN)
     declared = {name: {path.pattern for path in record_paths(load_type(name).paths)} for name in names}
     assert {name: patterns for name, patterns in declared.items() if patterns} == {
@@ -127,7 +127,7 @@ async def test_write_keeps_omitted_fields(mount):
     assert SHELVES.get(library.view, "a") == Shelf(("x", "y"), 4)
 
 
-async def test_on_change_is_atomic_with_the_record(mount):
+async def test_on_change_hook_commits_atomically_with_the_record(mount):
     library = await mount(LIBRARY)
     await library.request("update", "shelves/a", {"books": "x", "width": 3})
     with pytest.raises(BadRequest, match="negative"):

@@ -33,7 +33,7 @@ class TestMetered(SealSuite):
         return rotated
 
 
-async def test_every_call_is_counted():
+async def test_every_wrap_and_unwrap_call_is_recorded_in_metrics():
     service, calls = FakeKMS(), []
     seal = create_metered_seal(service, calls)
     blob = await seal.wrap(KEY)

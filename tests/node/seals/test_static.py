@@ -88,7 +88,7 @@ async def test_blob_of_the_previous_key_unwraps_and_is_not_current():
     assert "00" * 8 not in repr(new)
 
 
-def test_a_path_without_its_scheme_is_explained(tmp_path):
+def test_path_without_the_file_scheme_gets_a_hint(tmp_path):
     path = tmp_path / "seal.key"
     path.write_bytes(KEY)
     with pytest.raises(SealConfigInvalid, match=f"this is a path: write file://{path}$"):
@@ -99,13 +99,13 @@ def test_a_path_without_its_scheme_is_explained(tmp_path):
     ("value", "advice"),
     [("/absent/seal.key", "write file:///PATH"), ("/" + "Q" * 40, "write file:///PATH"), ("$KEY", "write env://NAME")],
 )
-def test_a_value_that_may_be_a_mistyped_key_is_explained_but_not_repeated(value, advice):
+def test_value_that_may_be_a_mistyped_key_gets_a_hint_and_is_not_echoed(value, advice):
     with pytest.raises(SealConfigInvalid, match=advice) as error:
         read_key("current_key", value)
     assert value not in str(error.value)
 
 
-def test_a_path_as_long_as_a_key_gets_a_warning():
+def test_path_with_the_length_of_a_key_gets_a_warning():
     seal = SealConfig("static", settings={"current_key": "/etc/strongroom/keys/my-seal.key"})
     (notice,) = collect_notices(ServerConfig(seals=(seal,)), {})
     assert "current_key looks like a path, but its text is used as the key" in str(notice)

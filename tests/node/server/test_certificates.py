@@ -130,7 +130,7 @@ async def test_deleted_or_corrupt_certificate_file_is_recreated(core, config, tm
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_the_listener_gets_the_chain_of_any_kind_of_issuer(config, tmp_path, hierarchy):
+async def test_listener_certificate_includes_the_chain_for_every_issuer_type(config, tmp_path, hierarchy):
     (tmp_path / "data").mkdir()
     async with running_node() as node:
 

@@ -8,7 +8,7 @@ from strongroom_node.config.schema import build_dev_config
 from strongroom_node.server.development import generate_certificates, generate_root_token, with_tls
 
 
-def test_the_certificate_is_signed_by_the_ca_and_names_the_machine(tmp_path):
+def test_dev_certificate_is_signed_by_the_dev_ca_and_has_the_requested_sans(tmp_path):
     certificates = generate_certificates(str(tmp_path / "tls"), ["vault.test", "10.1.2.3"])
     ca = x509.load_pem_x509_certificate(certificates.ca.read_bytes())
     leaf = x509.load_pem_x509_certificate((certificates.directory / "vault-cert.pem").read_bytes())

@@ -223,7 +223,7 @@ async def test_a_node_that_never_started_can_be_stopped(tmp_path):
 
 
 @pytest.mark.integration
-async def test_durable_secrets_survive_a_stop(tmp_path):
+async def test_data_on_raft_storage_survives_a_restart(tmp_path):
     file = tmp_path / "server.hcl"
     file.write_text(
         f'storage "raft" {{ path = "{tmp_path}/data" }}\n'

@@ -95,7 +95,7 @@ def test_configuration_errors_name_the_file_position_or_flag(file):
         load_server_plan(ServerOptions(dev=True, dev_listen_address="nowhere:99999999"), {})
 
 
-def test_a_development_server_can_have_a_configuration_file_too(tmp_path):
+def test_dev_server_accepts_a_configuration_file(tmp_path):
     path = tmp_path / "more.hcl"
     path.write_text('max_lease_ttl = "24h"')
     config = load_server_plan(ServerOptions(config_paths=(str(path),), dev=True), {}).config

@@ -37,7 +37,7 @@ def test_disabled_seal_is_validated_too():
         create_seals((STATIC, SealConfig("static", disabled=True)), Metrics())
 
 
-async def test_a_reload_stages_only_a_valid_seal_that_differs():
+async def test_reload_stages_a_seal_only_if_it_is_valid_and_changed():
     seal_manager = CeremonyHarness(seal=create_seals((STATIC,), Metrics())[0]).seal_manager
     reloader = SealReloader((STATIC,), seal_manager, Metrics())
     new = SealConfig("static", settings={"current_key_id": "new", "current_key": "33" * 32})

@@ -110,7 +110,7 @@ async def test_node_becomes_configured_and_audited_without_a_root_token(tmp_path
 
 
 @pytest.mark.integration
-async def test_raft_settings_can_be_initialized(tmp_path):
+async def test_initialize_stanza_can_configure_autopilot(tmp_path):
     stanzas = TOKEN + format_request("sys/storage/raft/autopilot/configuration", server_stabilization_time="7s")
     async with running_node(write_config(tmp_path, stanzas, "raft")) as node:
         settings = await call(node, "read", "sys/storage/raft/autopilot/configuration")
@@ -143,7 +143,7 @@ async def test_failure_stores_nothing_and_the_next_start_succeeds(tmp_path, monk
 
 @pytest.mark.integration
 @pytest.mark.parametrize("is_applied", [False, True])
-async def test_commit_with_an_unknown_outcome_does_not_repeat_the_requests(tmp_path, monkeypatch, is_applied):
+async def test_commit_with_an_unknown_outcome_does_not_rerun_the_initialize_requests(tmp_path, monkeypatch, is_applied):
     import_records = Barrier.import_records
     attempts = []
 
@@ -164,7 +164,7 @@ async def test_commit_with_an_unknown_outcome_does_not_repeat_the_requests(tmp_p
 
 
 @pytest.mark.integration
-async def test_node_that_is_invited_to_a_cluster_during_its_requests_commits_nothing(tmp_path, monkeypatch):
+async def test_node_that_starts_joining_a_cluster_during_self_init_commits_nothing(tmp_path, monkeypatch):
     stage_records = initializer.stage_records
     reasons = []
 
@@ -187,7 +187,7 @@ async def test_node_that_is_invited_to_a_cluster_during_its_requests_commits_not
 
 
 @pytest.mark.parametrize(("is_initialized", "state"), [(True, NodeState.MEMBER), (False, NodeState.EMPTY)])
-async def test_survey_counts_an_initialized_peer_as_a_member_whatever_it_reports(is_initialized, state):
+async def test_initialized_peer_counts_as_a_cluster_member_regardless_of_its_self_init_state(is_initialized, state):
     async with ScriptedServer() as peer:
         peer.script("sys/seal-status", respond(200, {"initialized": is_initialized, "self_init": {"state": "empty"}}))
         assert await survey_nodes([JoinTarget(peer.address)]) == {peer.address: NodeReport(state)}

@@ -243,7 +243,7 @@ async def test_blocked_start_is_cancelled_by_a_stop():
     assert node.was_cancelled
 
 
-async def test_start_returns_its_result_or_raises_its_error():
+async def test_start_unless_stopped_returns_the_result_or_raises_the_error():
     node = StartingNode()
     node.result.set_result("share")
     assert await start_unless_stopped(node) == "share"

@@ -163,7 +163,7 @@ async def test_secondary_does_not_follow_a_replaced_primary_without_force(pair):
 
 
 @pytest.mark.parametrize("path", ["enable", "update-primary"])
-async def test_site_that_becomes_a_primary_during_its_activation_stays_one(pair, path):
+async def test_site_that_becomes_a_primary_during_its_activation_stays_a_primary(pair, path):
     east, west = pair.east, pair.west
     await (east.dr("primary/enable") if path == "enable" else pair.link())
     token = await pair.issue_token(east, "again")

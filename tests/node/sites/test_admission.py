@@ -43,7 +43,7 @@ async def test_without_serve_reads_a_secondary_serves_only_its_own_paths(pair):
     assert pair.west.core.health()["replication_dr_mode"] == "secondary"
 
 
-async def test_reads_and_key_operations_are_served_and_writes_are_redirected(pair):
+async def test_secondary_serves_reads_and_transit_operations_and_redirects_writes(pair):
     east, west = pair.east, pair.west
     await east.request("update", "sys/mounts/transit", type="transit")
     await east.request("update", "transit/keys/k")
@@ -73,7 +73,7 @@ async def test_request_that_needs_approval_is_redirected(pair):
     assert isinstance(await west.expect_error("update", "sys/wrapping/unwrap", token=pending.token), RedirectToActive)
 
 
-async def test_a_new_token_works_at_once_also_in_a_namespace(pair):
+async def test_new_token_works_on_the_secondary_immediately_in_root_and_in_a_namespace(pair):
     await pair.link()
     await pair.east.request("update", "sys/namespaces/team")
     await pair.converge(pair.east, pair.west)
@@ -104,7 +104,7 @@ async def test_reads_are_rejected_after_max_staleness_and_after_a_restart_until_
     assert (await west.read("kv/data/a"))["data"] == {"value": "new"}
 
 
-async def test_stale_or_fenced_site_accepts_the_primarys_tokens_only_for_a_failover(pair, monkeypatch):
+async def test_stale_or_fenced_site_accepts_tokens_of_the_primary_only_for_failover_paths(pair, monkeypatch):
     east, west = pair.east, pair.west
     monkeypatch.setattr(admission, "INDEX_TIMEOUT_SECONDS", 0)
     await pair.link()
@@ -135,7 +135,7 @@ async def test_stale_or_fenced_site_accepts_the_primarys_tokens_only_for_a_failo
     assert "exact" in await east.read("sys/replication/dr/lost")
 
 
-async def test_a_read_is_never_older_than_the_index_that_it_presents(pair, monkeypatch):
+async def test_secondary_read_is_never_older_than_the_index_header_of_the_request(pair, monkeypatch):
     east, west = pair.east, pair.west
     await pair.link()
 
@@ -170,7 +170,7 @@ async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
     assert min(offsets) >= 2**40
 
 
-async def test_subscriber_resumes_on_a_secondary_until_that_is_stale(pair):
+async def test_subscriber_resumes_on_a_secondary_until_the_secondary_is_stale(pair):
     east, west = pair.east, pair.west
     await pair.link()
     async with subscribe(west.address, east.token) as subscriber:  # redirected, because only the primary can record
@@ -269,14 +269,14 @@ async def test_operation_token_is_invalid_once_it_is_replaced_or_revoked(pair):
     assert isinstance(await west.expect_error("read", path, token=current), PermissionDenied)
 
 
-async def test_paths_of_the_site_are_disabled_with_a_namespace_header(pair):
+async def test_site_local_paths_are_disabled_with_a_namespace_header(pair):
     await pair.east.request("update", "sys/namespaces/team")
     await pair.link(serve_reads=False)
     with pytest.raises(BadRequest, match="path disabled"):
         await request_in(pair.west, "team", "read", "sys/key-status", pair.east.token)
 
 
-async def test_logins_and_writes_to_unknown_mounts_are_redirected_but_operations_on_the_cluster_are_not(pair):
+async def test_secondary_redirects_logins_and_writes_to_unknown_mounts_but_not_cluster_operations(pair):
     await pair.east.request("update", "sys/auth/userpass", type="userpass")
     await pair.link()
     for path in ("auth/userpass/login/ann", "new-mount/a"):

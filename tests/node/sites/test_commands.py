@@ -112,7 +112,7 @@ async def test_link_command_needs_confirmation_and_a_token_and_frees_the_seconda
     assert pair.west.phase == "disabled"
 
 
-async def test_switchover_does_not_demote_unless_the_secondary_can_take_over_and_resumes(pair, cli, monkeypatch):
+async def test_switchover_demotes_only_if_the_secondary_can_take_over_and_can_be_resumed(pair, cli, monkeypatch):
     switchover = "replication switchover -secondary=$WEST"
     assert "is not the primary" in (await cli(f"{switchover} -yes")).err
     await pair.link()

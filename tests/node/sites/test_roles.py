@@ -139,7 +139,7 @@ async def test_lost_revocations_take_effect_and_no_external_account_is_orphaned(
     await pair.until(lambda: west.core.components.leases.get_stored(revoked_lease) is None)
 
 
-async def test_a_token_that_expired_at_the_old_primary_stays_valid_where_it_was_renewed(pair):
+async def test_token_renewed_on_the_new_primary_stays_valid_although_it_expired_on_the_old_one(pair):
     east, west = pair.east, pair.west
     await east.request("update", "sys/policies/acl/p", policy=RULES)
     parent = await create_token(east, ttl=3600)
@@ -256,7 +256,7 @@ async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lo
     assert existing == set()
 
 
-async def test_report_names_lost_changes_of_sync_and_lists_unknown_records_but_no_index(pair):
+async def test_loss_report_lists_lost_sync_changes_and_unknown_records_but_no_index_records(pair):
     east, west = pair.east, pair.west
     destination = "sys/sync/destinations/aws-sm/main"
     await east.request("update", "sys/sync/config", disabled=True)

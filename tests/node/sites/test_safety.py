@@ -70,7 +70,7 @@ async def test_a_revoked_secondary_needs_force_because_it_cannot_fence_its_prima
     assert not (await pair.west.dr("secondary/promote", force=True)).data["exact"]
 
 
-async def test_a_switchover_waits_for_a_slow_primary(pair, monkeypatch):
+async def test_promotion_after_a_demotion_is_lossless_even_if_the_primary_responds_slowly(pair, monkeypatch):
     await pair.link()
     await pair.east.dr("primary/demote")
     monkeypatch.setattr(roles, "PROBE_TIMEOUT_SECONDS", 1e-6)

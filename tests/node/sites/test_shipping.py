@@ -129,7 +129,7 @@ async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data
 
 
 @pytest.mark.parametrize("source", ["memory", "disk"])
-async def test_a_position_is_compared_with_every_entry_since_its_last_write(pair, source):
+async def test_position_is_valid_only_with_the_last_write_that_precedes_it(pair, source):
     east = pair.east
     await east.dr("primary/enable")
     context = east.core.replication.context
@@ -149,7 +149,7 @@ async def test_a_position_is_compared_with_every_entry_since_its_last_write(pair
             assert await context.has_position(build_position(context.site_id, entry, write)) is expected
 
 
-async def test_key_holders_of_the_secondary_get_a_token_for_its_replication_paths_only(pair):
+async def test_operation_token_from_the_secondarys_key_shares_works_only_on_replication_paths(pair):
     await pair.link()
     west, path = pair.west, "sys/replication/dr/secondary/generate-operation-token/"
     assert "not a DR secondary" in str(await pair.east.expect_error("update", path + "attempt", token=""))

@@ -131,7 +131,7 @@ async def test_activation_in_flight_is_checked_against_the_latest_link(link, mes
         await server._activate(PENDING, b"peer", Activate(b"secret"), build_view())
 
 
-async def test_activation_deletes_the_secret_and_keeps_the_operators_ca():
+async def test_activation_deletes_the_activation_secret_and_keeps_the_configured_ca():
     site = create_site(Phase.RUNNING, replace(PENDING, ca_certificates="operator"))
     await LinkServer(site, None)._activate(PENDING, b"peer", Activate(b"secret", "secondary"), build_view())
     link = site.store.state.links["west"]

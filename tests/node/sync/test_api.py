@@ -48,7 +48,7 @@ async def test_reads_and_lists_have_vaults_shape_and_hide_credentials(synced, no
     assert metrics.counter("secrets_sync.deliveries", destination_type="azure-kv", status="SYNCED").value == 1
 
 
-async def test_the_default_name_has_the_accessor_and_only_valid_characters(sync, node, store):
+async def test_default_secret_name_includes_the_mount_accessor_and_only_valid_characters(sync, node, store):
     await node.request("patch", sync.path, secret_name_template="")
     await sync.write("Shop/db_1", n=1)
     entry = await sync.associate("Shop/db_1")
@@ -116,7 +116,7 @@ async def test_an_invalid_destination_is_rejected(node, destination, fields, mes
     assert node.core.components.sync.list_destinations() == []
 
 
-async def test_a_destination_with_secrets_cannot_move_and_is_deleted_only_with_purge(sync, node, store):
+async def test_destination_with_secrets_cannot_change_its_location_and_is_deleted_only_with_purge(sync, node, store):
     names = [f"app{number}" for number in range(40)]
     for name in names:
         await sync.write(name, n=1)
@@ -167,7 +167,7 @@ async def test_a_moved_mount_keeps_its_remote_names_and_a_moved_secret_is_unsync
 
 
 @pytest.mark.parametrize("prefix", ["", "team/"])
-async def test_everything_is_sent_again_after_a_restore(sync, node, store, prefix):
+async def test_all_secrets_are_synced_again_after_a_snapshot_restore(sync, node, store, prefix):
     await create_namespaces(node, "team")
     synced = await replace(sync, prefix=prefix).create() if prefix else sync
     await synced.write("app", n=1)

@@ -51,7 +51,7 @@ async def test_azures_client_reads_our_secret_and_sends_the_same_requests(synced
     assert ours == take_requests()
 
 
-def test_the_api_imports_no_cloud_client():
+def test_sync_api_imports_no_cloud_client():
     code = "import sys, strongroom_node.assembly, strongroom_node.system.sync; print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     clouds = ("sync.aws", "sync.azure", "sync.gcp", "sdk.cloud", "sdk.aws")

@@ -28,7 +28,7 @@ async def cli(node, tmp_path):
     await listener.drain(0)
 
 
-def test_commands_know_every_type_and_credential():
+def test_cli_lists_the_same_destination_types_and_credential_fields_as_the_server():
     secret_fields = {name for kind in DESTINATION_TYPES.values() for name, field in kind.fields.items() if field.secret}
     assert secret_fields - {"access_key_id"} == sync_destinations.CREDENTIAL_FIELDS
     assert tuple(DESTINATION_TYPES) == sync_destinations.TYPES

@@ -27,7 +27,7 @@ def plan(body, template="{{ .SecretKey }}", granularity="secret-key"):
 
 
 @given(st.sampled_from(sorted(VALID_NAMES)), st.text(min_size=1, max_size=127))
-def test_a_normalized_name_is_valid_and_stays_the_same(kind, text):
+def test_name_normalization_yields_a_valid_name_and_is_idempotent(kind, text):
     name = normalize_name(DESTINATION_TYPES[kind], text)
     assert re.fullmatch(VALID_NAMES[kind], name)
     assert normalize_name(DESTINATION_TYPES[kind], name) == name
@@ -38,7 +38,7 @@ def test_strings_are_synced_without_json_quoting(values):
     assert plan(json.dumps(values).encode()) == values
 
 
-def test_other_values_keep_their_json():
+def test_non_string_values_are_synced_as_their_original_json():
     assert plan(b'{"n":1.10,"big":123456789012345678901,"x":null}') == {
         "n": "1.10",
         "big": "123456789012345678901",
@@ -50,7 +50,7 @@ def test_white_space_between_json_tokens_is_not_synced():
     assert plan(b'{\n "a": [1, 2.50],\n "b": "x y"\n}', "app", "secret-path") == {"app": '{"a":[1,2.50],"b":"x y"}'}
 
 
-def test_the_template_has_vaults_fields():
+def test_name_template_supports_the_fields_of_vault():
     fields = "DestinationType DestinationName NamespacePath NamespaceBaseName NamespaceID MountPath MountBaseName"
     template = "+".join(f"{{{{ .{name} }}}}" for name in f"{fields} MountAccessor SecretPath SecretBaseName".split())
     assert plan(b"{}", template, "secret-path") == {"aws-sm+main+n/m+m+Id1+x/kv+kv+kv_1+a/b+b": "{}"}
@@ -65,7 +65,7 @@ def test_the_template_has_vaults_fields():
         ({f"k{number}": "1" for number in range(KEYS_MAX + 1)}, "at most 200 keys"),
     ],
 )
-def test_a_secret_that_cannot_be_stored_names_the_cause(values, message):
+def test_secret_that_the_destination_cannot_store_is_rejected_with_the_cause(values, message):
     with pytest.raises(BadRequest, match=message):
         plan(json.dumps(values).encode())
 
@@ -79,7 +79,7 @@ def test_a_secret_that_cannot_be_stored_names_the_cause(values, message):
         ({"disable_strict_networking": True}, True),
     ],
 )
-async def test_a_private_endpoint_needs_a_setting(monkeypatch, settings, is_allowed):
+async def test_private_endpoint_is_rejected_unless_its_address_is_allowed(monkeypatch, settings, is_allowed):
     async def resolve(*_, **__):
         return [(0, 0, 0, "", ("10.0.100.7", 443))]
 

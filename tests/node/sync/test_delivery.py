@@ -9,7 +9,7 @@ pytestmark = pytest.mark.integration
 only = lambda *kinds: pytest.mark.parametrize("kind", kinds)  # noqa: E731
 
 
-async def test_the_remote_secret_follows_writes_deletions_and_the_removal(synced, node, store):
+async def test_remote_secret_is_updated_on_write_delete_and_removal_of_the_association(synced, node, store):
     assert store.read_values() == {"app": '{"n":1}'}
     await synced.write("app", n=2, text="grüß")
     assert (await synced.settle(), store.read_values()) == (["SYNCED"], {"app": '{"n":2,"text":"grüß"}'})
@@ -28,7 +28,7 @@ async def test_the_remote_secret_follows_writes_deletions_and_the_removal(synced
 
 
 @only("azure-kv")
-async def test_a_failure_names_the_action_that_would_retry_it(synced):
+async def test_failed_association_reports_the_action_to_retry(synced):
     synced.cloud.is_down = True
     for action in ("set", "remove"):
         assert (await synced.associate("app", action))["failed_action"] == action
@@ -125,7 +125,7 @@ async def test_a_foreign_secret_is_neither_overwritten_nor_deleted(sync, store, 
     assert store.read_values() == {"app": "theirs"}
 
 
-async def test_foreign_secret_that_replaces_ours_is_neither_overwritten_nor_deleted(synced, store):
+async def test_foreign_secret_that_replaces_a_managed_one_is_neither_overwritten_nor_deleted(synced, store):
     store.erase("app")
     store.create_foreign("app", "theirs")
     await synced.write("app", n=2)
@@ -170,7 +170,7 @@ async def test_aws_creates_a_secret_again_once_its_deletion_has_finished(synced,
 
 
 @only("aws-sm")
-async def test_aws_removes_an_unconfirmed_secret_whose_name_is_being_deleted(sync, store):
+async def test_aws_association_with_an_unconfirmed_creation_is_removed_while_its_name_is_pending_deletion(sync, store):
     store.cloud.names_being_deleted.add("app")
     sync.cloud.inject(store.create_call, status=500)
     await sync.write("app", n=1)
@@ -215,7 +215,7 @@ async def test_azure_does_not_update_a_disabled_secret_until_it_is_enabled(synce
 
 
 @only("azure-kv")
-async def test_azure_waits_for_the_deletion_and_recovery_of_our_secret_but_recovers_no_other(synced, node, store):
+async def test_azure_recovers_a_soft_deleted_managed_secret_but_not_a_foreign_one(synced, node, store):
     store.cloud.lag_seconds = 5
     await synced.associate("app", "remove")
     assert (await synced.associate("app"))["sync_status"] == "SYNCED"
@@ -227,7 +227,7 @@ async def test_azure_waits_for_the_deletion_and_recovery_of_our_secret_but_recov
 
 
 @only("azure-kv")
-async def test_new_credentials_retry_a_rejected_secret(synced, node, store):
+async def test_rejected_secret_is_retried_when_the_credentials_are_updated(synced, node, store):
     await node.request("patch", synced.path, client_secret="wrong-secret")
     await synced.write("app", n=2)
     assert await synced.settle() == ["CLIENT_SIDE_ERROR"]
@@ -238,7 +238,7 @@ async def test_new_credentials_retry_a_rejected_secret(synced, node, store):
 
 @only("gcp-sm")
 @pytest.mark.parametrize("call", ["PATCH", ":addVersion", ":destroy"])
-async def test_gcp_keeps_one_version_whichever_response_is_lost(synced, store, call):
+async def test_gcp_keeps_exactly_one_version_if_any_response_is_lost(synced, store, call):
     synced.cloud.inject(call, status=503, is_after=True)
     await synced.write("app", n=2)
     await synced.settle()

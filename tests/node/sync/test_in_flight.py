@@ -69,7 +69,7 @@ async def test_write_during_a_rejected_delivery_is_delivered_without_the_backoff
     assert (await synced.settle(1), store.read_values()) == (["SYNCED"], {"app": '{"n":3}'})
 
 
-async def test_destination_that_is_being_purged_stays_and_accepts_no_association(synced, node, monkeypatch):
+async def test_destination_that_is_being_purged_accepts_no_new_association(synced, node, monkeypatch):
     async def return_at_once(*_arguments, **_options):
         pass
 

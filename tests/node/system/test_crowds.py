@@ -59,7 +59,7 @@ async def measure(kind, count):
 
 
 @pytest.mark.parametrize("kind", CROWDS)
-async def test_work_between_yields_does_not_grow_with_the_records(kind, monkeypatch):
+async def test_work_between_event_loop_yields_does_not_grow_with_the_number_of_records(kind, monkeypatch):
     monkeypatch.setattr(pacing, "SLICE_SECONDS", float("inf"))  # only the count ends a slice
     for name in ("_MEMBERSHIP_BATCH_SIZE", "_REMOVAL_BATCH_SIZE"):
         monkeypatch.setattr(group, name, 50)
@@ -69,7 +69,7 @@ async def test_work_between_yields_does_not_grow_with_the_records(kind, monkeypa
 
 
 @pytest.mark.parametrize("kind", ["entities", "groups", "mounts", "oidc-clients", "oidc-providers", "mfa-enforcements"])
-async def test_encoding_in_advance_does_not_change_a_response(kind, monkeypatch):
+async def test_pre_encoding_a_large_response_does_not_change_its_body(kind, monkeypatch):
     async with running_node() as node:
         reads = [request for request in await CROWDS[kind].prepare(node, 5) if request[0] in {"list", "read"}]
         plain = [encode_response("id", await send(node, *request)).body for request in reads]

@@ -128,7 +128,7 @@ def test_audit_find_reports_each_request_once_from_any_node(cluster, strongroom)
     assert strongroom("audit", "find", "secret/hr/api", token=token)[0] == 2
 
 
-def test_status_has_disk_and_lag(cluster, strongroom):
+def test_operator_members_reports_disk_status_and_replication_lag(cluster, strongroom):
     def is_reported():
         nodes = json.loads(strongroom("operator", "members", "-format=json")[1])["nodes"]
         return all(

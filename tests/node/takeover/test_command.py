@@ -93,7 +93,7 @@ def test_text_report_groups_omissions_and_names_the_next_steps(command, storage,
     assert (code, "Unseal it with 2 of the old unseal keys" in out, "sys/takeover/activate" in out) == (0, True, True)
 
 
-def test_text_report_keeps_each_count_with_its_noun(storage, tmp_path):
+def test_text_report_never_wraps_between_a_count_and_its_noun(storage, tmp_path):
     items = {"entities": 1, "entity_aliases": 1, "leases": 1, "policies": 2, "x" * 35: 2, "oidc_providers": 1}
     lines = list(describe_report(plan(storage, tmp_path) | {"items": items}))
     assert lines[3].startswith("Carried:  1 entity, 1 entity alias, 1 lease, 2 policies, ")
@@ -120,7 +120,7 @@ def test_unreadable_source_file_is_rejected_or_needs_consent(command, storage, t
     assert "not a regular file" in command(old=old)[2]
 
 
-def test_shares_of_a_legacy_root_key_unseal_the_result(command, storage, tmp_path):
+def test_shares_of_a_legacy_root_key_unseal_the_converted_storage(command, storage, tmp_path):
     storage.root_key = storage.unseal_key
     storage.use_seal("shamir", storage.wrap)
     del storage.records["core/hsm/barrier-unseal-keys"]

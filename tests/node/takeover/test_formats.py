@@ -32,7 +32,7 @@ def test_unread_protobuf_fields_are_reported_at_any_depth():
     assert sorted(fields.iter_unread()) == ["2.9", "400"]
 
 
-def test_snappy_copy_may_overlap_its_output():
+def test_snappy_decodes_a_copy_that_overlaps_its_output():
     assert decompress(SNAPPY + b"\x00\x0a\x00\x00crc." + b"\x07\x04ab\x05\x02") == b"abababa"
 
 

@@ -22,7 +22,7 @@ def encode_envelope(plaintext, wrap_key, key_info):
 
 
 @pytest.mark.parametrize("is_envelope", [True, False])
-def test_recovery_keys_of_a_gcpckms_source_unseal_the_result(command, storage, tmp_path, gcp, is_envelope):
+def test_recovery_keys_of_a_gcpckms_source_unseal_the_converted_storage(command, storage, tmp_path, gcp, is_envelope):
     key = gcp.kms.add_key("unseal")
     account = gcp.iam.add_account("unsealer", ["cloudkms.cryptoKeyVersions.useToDecrypt"])
     (tmp_path / "key.json").write_text(gcp.iam.add_key(account).file)
@@ -46,7 +46,7 @@ def test_recovery_keys_of_a_gcpckms_source_unseal_the_result(command, storage, t
 
 
 @pytest.mark.parametrize("encode", [bytes, lambda key: base64.urlsafe_b64encode(key).rstrip(b"=")], ids=["raw", "text"])
-def test_recovery_keys_of_an_azure_source_unseal_the_result(command, storage, tmp_path, azure, encode):
+def test_recovery_keys_of_an_azure_source_unseal_the_converted_storage(command, storage, tmp_path, azure, encode):
     application = azure.add_application()
     vault = azure.key_vaults.add_vault("unseal")
     vault.rotate_key("root")

@@ -70,7 +70,7 @@ def test_level_of_one_logger_can_be_changed_and_reset(log, stream):
     assert "later" not in stream.getvalue()
 
 
-def test_all_loggers_change_together_and_a_new_configured_level_wins(log, stream):
+def test_set_level_changes_all_loggers_and_a_reconfigured_level_overrides_it(log, stream):
     log.set_level("error")
     assert set(log.levels().values()) == {"error"}
     structlog.get_logger("core").warning("dropped")
@@ -114,7 +114,7 @@ def test_standard_library_logging_is_captured(log, stream):
     assert stream.getvalue() == "2023-11-14T22:13:20.000Z [WARN]  asyncio: slow callback 3\n"
 
 
-def test_the_file_gets_the_same_lines(tmp_path, stream):
+def test_log_file_gets_the_same_lines_as_the_output_stream(tmp_path, stream):
     log = ServerLog(LogSettings(format="json", file=f"{tmp_path}/"), stream)
     log.write("info", "core", "hello", {})
     log.close()

@@ -119,7 +119,7 @@ def read_in_flight_metric():
     return [MetricReading("core.in_flight_requests", 0.0)]
 
 
-def test_names_can_be_filtered_prefixed_and_marked_with_the_host():
+def test_metric_names_can_be_filtered_prefixed_and_labelled_with_the_host():
     metrics = Metrics(MetricsSettings(prefix="v", hostname="h1", filters=("-v.core", "+v.core.in_flight", "-v.route")))
     metrics.request(0.001, "secret/", "read")
     metrics.readings.append(read_in_flight_metric)
@@ -138,7 +138,7 @@ def test_names_can_be_filtered_prefixed_and_marked_with_the_host():
 @pytest.mark.parametrize(
     ("seconds", "label"), [(0, "1m"), (60, "1m"), (61, "10m"), (86_400, "1d"), (2_592_000, "30d"), (1e9, "+Inf")]
 )
-def test_lifetimes_fall_into_vaults_buckets(seconds, label):
+def test_token_ttls_map_to_the_bucket_labels_of_vault(seconds, label):
     assert choose_ttl_bucket(seconds) == label
 
 

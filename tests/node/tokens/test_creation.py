@@ -50,7 +50,7 @@ def test_child_inherits_from_its_parent_by_default():
     assert (entry.creation_ttl, entry.expire_time, entry.renewable, entry.display_name) == (100.0, 110.0, True, "token")
 
 
-def test_policies_are_a_subset_unless_sudo():
+def test_child_policies_must_be_a_subset_of_the_parents_without_sudo():
     assert draft_entry(TokenRequest(policies=("a",))).policies == ("a", "default")
     assert draft_entry(TokenRequest(policies=("A",), no_default_policy=True)).policies == ("a",)
     assert expect_rejection(TokenRequest(policies=("c",))) == "child policies must be subset of parent"
@@ -147,7 +147,7 @@ def test_batch_token_rejects_limits_and_is_not_renewable():
     assert (entry.type, entry.renewable, entry.num_uses) == ("batch", False, 0)
 
 
-def test_role_controls_type_uses_orphan_renewal_and_cidrs():
+def test_role_sets_token_type_uses_orphan_renewable_and_bound_cidrs():
     role = TokenRole(
         name="r",
         orphan=True,
@@ -191,7 +191,7 @@ def test_batch_token_cannot_escape_the_limits_of_its_role(limit, kind):
         assert draft_entry(TokenRequest(type="service"), role=role).type == "service"
 
 
-def test_lesser_of_role_and_request_applies_with_a_warning():
+def test_lower_ttl_or_period_of_role_and_request_applies_with_a_warning():
     role = TokenRole(name="r", token_explicit_max_ttl=30.0, token_period=20.0)
     draft = draft_token(TokenRequest(explicit_max_ttl=40, period=10), PARENT, role, build_context(is_sudo=True))
     assert draft.entry.creation_ttl == 10
@@ -201,7 +201,7 @@ def test_lesser_of_role_and_request_applies_with_a_warning():
     ]
 
 
-def test_role_allows_and_disallows_policies():
+def test_allowed_and_disallowed_policies_of_a_role_are_enforced():
     role = TokenRole(name="r", allowed_policies=("x", "y"), disallowed_policies=("y",))
     assert draft_entry(TokenRequest(policies=("x",)), role=role).policies == ("default", "x")
     assert expect_rejection(TokenRequest(policies=("z",)), role=role) == (

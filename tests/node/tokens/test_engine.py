@@ -194,7 +194,7 @@ async def test_listing_many_accessors_yields_to_the_event_loop(node):
     assert measured.longest < 0.1  # without yielding, the list takes at least 0.2 s
 
 
-async def test_accessors_need_sudo(node):
+async def test_listing_accessors_needs_sudo(node):
     await node.policy("l", 'path "auth/token/accessors/" { capabilities = ["list"] }')
     assert isinstance(
         await node.expect_error("list", "auth/token/accessors", await node.token("l")), errors.PolicyDenied

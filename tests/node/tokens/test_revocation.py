@@ -22,7 +22,7 @@ def list_valid(harness, tokens):
     return [number for number, (token, _) in enumerate(tokens) if harness.tokens.lookup(token) is not None]
 
 
-async def test_revocation_includes_descendants_and_spares_other_tokens(harness):
+async def test_revocation_includes_descendants_and_no_other_tokens(harness):
     tokens = await create_tree(harness, [None, 0, 1, None, 0])
     await harness.tokens.revoke(tokens[0][1].key)
     assert list_valid(harness, tokens) == [3]

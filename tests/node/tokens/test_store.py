@@ -99,7 +99,7 @@ async def test_uses_count_down_until_the_token_is_invalid(harness):
     assert harness.tokens.lookup(token) is None
 
 
-async def test_a_last_use_that_a_crash_interrupted_is_swept(harness):
+async def test_token_whose_last_use_was_interrupted_by_a_crash_is_revoked_later(harness):
     await harness.tokens.create_root()
     _, entry = await harness.token(ttl=0.0, policies=("root",), num_uses=1)
     await harness.tokens.consume_use(entry)
@@ -186,7 +186,7 @@ async def test_accessor_pages_omit_expired_tokens(harness):
     assert len(listed) == 7
 
 
-async def test_lookup_costs_microseconds(harness):
+async def test_cached_token_lookup_is_fast(harness):
     token, _ = await harness.token()
     lookup = harness.tokens.lookup
     for _ in range(100):

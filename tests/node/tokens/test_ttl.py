@@ -142,7 +142,7 @@ def test_min_positive_ignores_zeros():
     assert min_positive() == 0
 
 
-def test_remaining_is_whole_seconds_and_never_negative():
+def test_remaining_ttl_is_whole_seconds_and_never_negative():
     assert compute_remaining(110.0, 100.2) == 10
     assert compute_remaining(100.0, 110.0) == 0
     assert compute_remaining(0.0, 110.0) == 0

@@ -16,13 +16,13 @@ MESSAGES = st.dictionaries(st.integers(1, 22), SCALARS | st.dictionaries(st.inte
 ENCODED = (st.binary(max_size=40) | MESSAGES.map(encode_protobuf)).map(encode_base64url)
 
 
-def test_token_that_vault_signed_contains_the_stored_token():
+def test_stored_token_is_extracted_from_a_server_side_consistent_token():
     signed = "hvs.CAESIKUoMjG0w9nfDoTh-bxlWhehp73RD2U9tLVnnPyC6HL5Gh4KHGh2cy5aa2FjMmc1TmJwVmZueFNKN0haWXFWNUY"
     assert extract_stored_token(signed) == "hvs.Zkac2g5NbpVfnxSJ7HZYqV5F"
     assert extract_stored_token("hvx" + signed[3:]) == "hvx" + signed[3:]
 
 
-def test_length_and_prefix_separate_our_tokens_from_the_other_forms():
+def test_strongroom_tokens_differ_from_vault_tokens_in_length_and_prefix():
     ours = batch.encrypt_token(batch.generate_key(), decrypt_batch_token(TERMS, build_batch_token(STORAGE)).entry)
     assert not ours.startswith(BATCH_PREFIXES)
     others = (sign_token("hvs.a"), build_batch_token(STORAGE, {4: [], 5: [], 10: [], 16: []}, prefix="b."))
@@ -38,7 +38,7 @@ def test_arbitrary_text_is_no_batch_token_and_never_raises(prefix, text):
 
 @settings(max_examples=50)
 @given(MESSAGES)
-def test_any_encrypted_claims_are_rejected_or_expire(claims):
+def test_batch_token_with_arbitrary_claims_is_rejected_or_has_an_expiry(claims):
     token = decrypt_batch_token(TERMS, build_batch_token(STORAGE, claims))
     assert token is None or token.entry.expire_time > 0
 

@@ -52,7 +52,7 @@ async def test_a_tenant_sees_its_own_requests_and_no_name_of_another_namespace(n
 
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])
-async def test_the_leases_of_a_guest_do_not_name_it(node, token_type):
+async def test_lease_owner_from_an_ancestor_namespace_is_anonymized(node, token_type):
     await node.request("update", "a/sys/mounts/accounts", type="accounts")
     guest = await create_token(node, "", rule("a/accounts/creds", "read"), "marked", type=token_type)
     await node.request("read", "a/accounts/creds", guest)

@@ -43,7 +43,7 @@ async def test_requests_are_counted_by_path_operation_and_decision(node):
     assert counts["read", "secret/data/missing", True] == counts["create", "secret/data/db", True] == 1
 
 
-async def test_counters_hold_no_credential_and_no_private_name(node):
+async def test_usage_counters_contain_no_token_and_no_private_path_segment(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.request("update", "cubbyhole/marked", value="marked")
     await node.expect_error("update", "auth/up/login/marked", "")
@@ -130,7 +130,7 @@ async def test_an_hour_above_its_size_limit_is_counted_by_mount(node, monkeypatc
     assert await count_requests(node) == {("create", "secret/*", True): 1}
 
 
-async def test_last_reads_exist_only_for_existing_secrets(node):
+async def test_last_read_times_are_kept_only_for_existing_secrets(node):
     view = node.core.components.barrier.view("counters/reads/")
     await node.request("read", "secret/data/db")
     await node.expect_error("read", "secret/data/missing")

@@ -166,7 +166,7 @@ def test_orphaned_data_and_a_half_disabled_mount_are_not_faults(verify, sample):
 
 
 @pytest.mark.parametrize(("key", "message"), [("6f" * 32, "with this seal"), ("", 'configured seal is "shamir"')])
-def test_another_seal_does_not_open_the_snapshot(verify, sample, key, message):
+def test_verification_with_another_seal_fails_as_wrong_key(verify, sample, key, message):
     verdict = verify(sample.archive, key=key)
     assert (verdict.code, verdict.reason) == (1, "wrong_key")
     assert message in verdict.error
@@ -203,7 +203,7 @@ def test_a_full_disk_is_inconclusive(verify, sample, monkeypatch, is_predicted):
 
 
 @pytest.mark.integration
-def test_key_shares_open_the_snapshot(verify, shamir):
+def test_verification_succeeds_with_unseal_key_shares(verify, shamir):
     first, second, third = shamir.shares
     assert verify(shamir.archive, "-unseal-keys", stdin=f"\ufeff{third}\r\n\r\n{first}\r\n").result == "good"
     assert verify(shamir.archive, key="", stdin=f"{first}\n{second}").result == "good"
@@ -219,7 +219,7 @@ def test_key_shares_open_the_snapshot(verify, shamir):
         assert message in verdict.error
 
 
-def test_boot_reads_through_the_engines(verify, sample):
+def test_boot_flag_reads_records_through_the_engines(verify, sample):
     verdict = verify(sample.archive, "-boot")
     assert (verdict.result, verdict.booted_mounts) == ("good", 5)
     assert verdict.boot_reads >= 1 + 2 * 3
@@ -227,7 +227,7 @@ def test_boot_reads_through_the_engines(verify, sample):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(("part", "message"), [("/config", 'a mount of type "kv"'), (f"acl/{MARKER}", "a policy")])
-def test_only_boot_notices_a_record_that_its_owner_cannot_decode(verify, sample, part, message):
+def test_only_the_boot_flag_detects_a_record_that_its_component_cannot_decode(verify, sample, part, message):
     def corrupt(editor):
         (key,) = [key for key in editor.find_keys(part) if key.startswith((b"logical/", b"sys/policy/"))]
         editor.encrypt(key, MARKER.encode())
@@ -251,7 +251,7 @@ def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
 @pytest.mark.parametrize(
     ("release", "secret_count", "namespace_count"), [("0.1.0", 2, 1), ("0.2.0", 2, 1), ("0.3.0", 3, 3)]
 )
-def test_snapshot_of_an_earlier_release_with_every_engine_boots_without_a_connection(
+def test_snapshot_of_an_earlier_release_with_every_engine_passes_the_boot_check_offline(
     verify, release, secret_count, namespace_count
 ):
     directory = RELEASES / release
@@ -263,7 +263,7 @@ def test_snapshot_of_an_earlier_release_with_every_engine_boots_without_a_connec
 
 
 @pytest.mark.integration
-def test_the_data_of_tenants_is_checked_and_booted(verify, tmp_path):
+def test_records_of_namespaces_are_verified_including_the_boot_check(verify, tmp_path):
     async def create():
         async with running_raft_node(tmp_path / "node", seal=create_static_seal()) as node:
             await create_namespaces(node, "a", "a/c")

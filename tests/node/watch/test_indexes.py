@@ -66,7 +66,7 @@ def test_only_equal_listings_have_equal_fingerprints(first, second):
         ("v2/metadata/team/", "v2/data/team/", "v2/metadata/team/"),
     ],
 )
-async def test_a_listing_changes_with_its_names_and_not_with_their_values(node, listing, writes, deletes):
+async def test_index_of_a_listing_changes_with_its_keys_but_not_with_their_values(node, listing, writes, deletes):
     task = await start_watch(node, paths={listing: 0})
     await node.request("update", writes + "a", data={"x": "1"})
     first = (await task)["changed"][listing]
@@ -90,7 +90,7 @@ async def test_a_listing_changes_with_its_names_and_not_with_their_values(node, 
         ("v2/data/*", "list", False),
     ],
 )
-async def test_a_listing_can_be_watched_exactly_if_it_can_be_listed(node, rule, capability, is_allowed):
+async def test_watching_a_listing_needs_the_same_permission_as_listing_it(node, rule, capability, is_allowed):
     await node.request("update", "v2/data/team/a", data={"x": "1"})
     await node.policy("app", f'path "{rule}" {{ capabilities = ["{capability}"] }}')
     token = await node.token("app")
@@ -144,7 +144,7 @@ async def test_policy_can_be_watched(node, path):
     assert (await task)["changed"] == {path: 0}
 
 
-async def test_any_token_sees_each_change_of_a_ca(node):
+async def test_any_token_can_watch_each_change_of_a_ca(node):
     await node.request("update", "sys/mounts/pki", type="pki")
     token, observed_indexes = await node.token("default"), []
 

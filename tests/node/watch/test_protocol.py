@@ -45,6 +45,6 @@ def test_invalid_indexes_are_rejected(paths):
     st.builds(NodeState, INDEXES, st.booleans()),
     st.builds(NodeState, INDEXES, st.booleans()),
 )
-def test_a_watch_ends_only_after_a_restore_or_a_partition(before, now):
+def test_watch_is_terminated_only_by_a_restore_or_a_partition(before, now):
     stays = now.era == before.era and not now.is_cut_off
     assert (find_end_reason(before, now) == "") == stays

@@ -78,7 +78,7 @@ async def test_kv_v1_secret_can_be_watched(node):
 
 
 @pytest.mark.integration
-async def test_change_of_a_large_policy_ends_the_watch(node):
+async def test_change_of_a_large_policy_terminates_the_watch(node):
     """The next watch compiles them. Doing so in the checking loop would block all requests."""
     long_policy = READER + "".join(f'path "x/{number}" {{ capabilities = ["read"] }}' for number in range(1000))
     await node.policy("reader", long_policy)
@@ -92,7 +92,7 @@ async def test_change_of_a_large_policy_ends_the_watch(node):
     assert (await task)["changed"]["secret/data/app"] > index
 
 
-async def test_a_lost_permission_ends_the_watch(node):
+async def test_lost_permission_terminates_the_watch(node):
     token = await node.token("reader")
     index = await get_index(node, "secret/data/app")
     denied = {"changed": {}, "refused": {"secret/data/app": "permission denied"}}
@@ -113,7 +113,7 @@ async def test_denial_does_not_reveal_whether_a_path_exists(node):
     assert (await watch(node, **dict.fromkeys(others)))["refused"] == dict.fromkeys(others, "cannot be watched")
 
 
-async def test_a_watch_without_a_change_times_out_empty(node):
+async def test_watch_without_a_change_returns_an_empty_result_at_its_timeout(node):
     assert await watch(node, wait="0s", **{"secret/data/none": 0}) == {"changed": {}, "refused": {}}
 
 
@@ -143,7 +143,7 @@ async def test_watches_per_token_are_limited_and_each_slot_is_released(node):
     assert not len(node.core.components.watchers)
 
 
-async def test_a_change_of_node_state_ends_only_earlier_watches():
+async def test_change_of_node_state_terminates_only_earlier_watches():
     node_state = NodeState(era=1, is_cut_off=False)
     watchers = WatchRegistry()
     registry_task = asyncio.create_task(watchers.run(lambda: node_state))
@@ -168,7 +168,7 @@ async def test_a_change_of_node_state_ends_only_earlier_watches():
 
 
 @pytest.mark.parametrize("rule", ["sys/watch", "sys/*"])
-async def test_a_deny_forbids_watching(node, rule):
+async def test_explicit_deny_on_sys_watch_rejects_the_watch(node, rule):
     await node.policy("no-watch", f'path "{rule}" {{ capabilities = ["deny"] }}')
     assert (await watch(node, await node.token("reader"), secret__data__app=None))["changed"]
     with pytest.raises(PermissionDenied):

@@ -74,7 +74,7 @@ async def test_event_whose_content_is_rejected_is_dropped_and_counted(hook):
 
 
 @pytest.mark.parametrize("is_requested", [False, True], ids=["backoff", "retry-after"])
-async def test_retry_delay_is_ended_by_new_settings_but_not_by_new_events(hook, monkeypatch, is_requested):
+async def test_settings_change_cancels_the_retry_delay_but_a_new_event_does_not(hook, monkeypatch, is_requested):
     monkeypatch.setattr(sender, "BACKOFF", Backoff(0 if is_requested else 3600, 3600))
     hook.receiver.respond_with(respond(429, Retry_After="3600") if is_requested else respond(503), respond(200))
     await hook.create()
@@ -91,7 +91,7 @@ async def test_retry_delay_is_ended_by_new_settings_but_not_by_new_events(hook, 
 
 
 @pytest.mark.parametrize(("header", "seconds"), [("9" * 400, 0.01), ("-1", 0), ("Sun, 06 Nov 1994 08:49:37 GMT", 0)])
-async def test_retry_after_is_bounded(hook, header, seconds):
+async def test_retry_after_header_of_the_receiver_is_bounded(hook, header, seconds):
     hook.receiver.respond_with(respond(429, Retry_After=header))
     await hook.create()
     core, notice = hook.node.core, store.create_notice("t", "m", 0)
@@ -139,7 +139,7 @@ async def test_queued_event_outlives_the_window_of_the_event_log(hook, monkeypat
     assert hook.receiver.list_subjects() == ["wanted"]
 
 
-async def test_position_after_unselected_events_is_stored_soon(hook, monkeypatch):
+async def test_position_is_stored_after_events_that_the_webhook_does_not_select(hook, monkeypatch):
     monkeypatch.setattr(collector, "PASSED_SECONDS_MAX", 0.01)
     await hook.create(event_types="other")
     await hook.write_secrets("a")

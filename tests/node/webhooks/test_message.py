@@ -19,7 +19,7 @@ def test_short_long_or_malformed_secret_is_rejected(secret):
         parse_secret(secret)
 
 
-def test_text_has_a_line_for_each_item_and_no_markup_of_a_tenant():
+def test_chat_text_has_one_line_per_field_and_escapes_markup_from_a_tenant():
     metadata = {"reason": "` <!channel> @all\n`path: x", "path": "kv/a", "fields": ["a"], "empty": ""}
     assert format_text(Event("1", 0, "a/b", namespace="team/", metadata=metadata), "east").splitlines() == [
         "`a/b` on `east`",
@@ -30,7 +30,7 @@ def test_text_has_a_line_for_each_item_and_no_markup_of_a_tenant():
     ]
 
 
-def test_long_text_is_shortened_between_lines():
+def test_long_chat_text_is_truncated_at_a_line_boundary():
     text = format_text(Event("1", 0, "t" * 1000, metadata={str(number): "x" * 400 for number in range(10)}), "east")
     assert len(text) <= TEXT_CHARACTERS_MAX
     assert text.endswith("`\N{HORIZONTAL ELLIPSIS}")

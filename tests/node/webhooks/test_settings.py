@@ -83,7 +83,7 @@ def test_error_names_the_whitespace_in_a_url(url):
         webhooks.validate_url(url)
 
 
-async def test_webhooks_are_limited(hook, monkeypatch):
+async def test_number_of_webhooks_is_limited(hook, monkeypatch):
     monkeypatch.setattr(webhooks, "WEBHOOKS_MAX", 1)
     await hook.create()
     await hook.create()

@@ -65,7 +65,7 @@ def test_find_mapping_returns_none_for_an_unmapped_file(tmp_path: Path) -> None:
     assert ResidentLimit(tmp_path / "unmapped", 0).enforce() == CHECK_INTERVAL_SECONDS
 
 
-def test_limit_is_a_noop_without_procfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_resident_memory_limit_is_a_noop_without_procfs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resident, "_STATM", tmp_path / "absent")
     monkeypatch.setattr(resident, "_MAPS", tmp_path / "absent")
     assert ResidentLimit(tmp_path, 0).enforce() == CHECK_INTERVAL_SECONDS

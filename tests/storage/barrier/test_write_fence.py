@@ -34,7 +34,7 @@ async def test_fence_rejects_views_and_keys_outside_its_prefixes(vault: Any, pre
         vault.barrier.submit({key.encode(): None})
 
 
-async def test_fence_rejects_plain_records_and_key_changes_outside_it(vault: Any) -> None:
+async def test_fence_rejects_plaintext_records_and_keyring_changes_outside_its_prefixes(vault: Any) -> None:
     barrier = vault.barrier
     before = vault.records()
     for prefixes, attempt in (
@@ -51,13 +51,13 @@ async def test_fence_rejects_plain_records_and_key_changes_outside_it(vault: Any
     assert vault.records() == before
 
 
-async def test_rekey_behind_a_fence_adds_no_key_term(vault: Any) -> None:
+async def test_rekey_adds_no_key_term_while_writes_are_fenced(vault: Any) -> None:
     vault.barrier.fence.prefixes = (b"core/keyring",)
     await vault.barrier.keyring.rekey(bytes(32))
     assert vault.barrier.keyring.status().term == 1
 
 
-async def test_keyring_is_adopted_only_behind_a_fence_and_only_with_every_key_in_use(vault: Any) -> None:
+async def test_keyring_is_adopted_only_while_writes_are_fenced_and_only_if_it_has_every_key_in_use(vault: Any) -> None:
     barrier = vault.barrier
     first = barrier.keys.keyring
     await barrier.keyring.rotate()

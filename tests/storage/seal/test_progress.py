@@ -142,7 +142,7 @@ def test_share_is_a_duplicate_regardless_of_its_position_and_authentication():
                 generation.offer("n", share, 5, is_authenticated=is_vouched)
 
 
-def test_authenticated_shares_survive_a_mixed_attempt_and_are_wiped_once_they_reach_the_threshold():
+def test_authenticated_shares_survive_a_forged_share_and_are_wiped_once_they_reach_the_threshold():
     progress = RekeyProgress(REKEY_PARAMETERS, "n")
     assert progress.offer("n", b"a", 2, is_authenticated=True) is None
     assert progress.offer("n", b"forged", 2) == [b"forged", b"a"]

@@ -13,7 +13,7 @@ class AgentSuite:
     def app(self, server, tmp_path):
         return Application(server.address, server.token, tmp_path)
 
-    async def test_twenty_changes_arrive_by_polling(self, app):
+    async def test_agent_renders_each_of_twenty_changes_by_polling(self, app):
         app.put("a", "start")
         async with running_agent(app.configure(app.template("out", app.value_of("a")), POLL)) as agent:
             for number in range(20):

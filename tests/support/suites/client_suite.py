@@ -124,7 +124,7 @@ class ClientSuite:
         await wrap(path)
         assert len({(await login.log_in(root)).auth["client_token"] for _ in range(2)}) == 2
 
-    async def test_password_and_token_files_work_as_editors_save_them(self, server, root, name, tmp_path: Path):
+    async def test_password_and_token_files_may_have_a_bom_crlf_or_utf16(self, server, root, name, tmp_path: Path):
         await root.request("PUT", f"sys/auth/{name}", {"type": "userpass"})
         await root.request("PUT", f"auth/{name}/users/ann", {"password": " pass word "})
         (tmp_path / "password").write_bytes(b"\xef\xbb\xbf pass word \r\n")
@@ -153,7 +153,7 @@ class ClientSuite:
                 await client.write(path, {"n": 3})
                 assert await change == {"n": 3}
 
-    async def test_a_lease_is_replaced_in_time_and_revoked_on_exit(self, server, root, name):
+    async def test_lease_is_replaced_before_it_expires_and_revoked_on_exit(self, server, root, name):
         path, clock = await create_leasing_role(root, name), ManualClock()
         async with Client(server.address, login=token(server.token), clock=clock) as client:
             async with client.lease(path, {"ip": "127.0.0.1"}) as lease:

@@ -109,7 +109,7 @@ class ExternalKeySuite(ExternalCASuite):
         with pytest.raises(BadRequest, match='"external-keys/hsm"'):
             await keys.sign("hsm:k", public_key, b"data", SCHEMES["p256"])
 
-    async def test_outage_is_named_and_service_resumes(self, node, hsm):
+    async def test_outage_is_reported_with_the_config_name_and_signing_resumes_afterwards(self, node, hsm):
         keys = await register(node, hsm, "p256")
         public_key = await keys.fetch_public_key("hsm:k")
         hsm.set_down(is_down=True)

@@ -84,7 +84,7 @@ class SealSuite:
         assert seal.is_current(after)
         assert (await seal.unwrap(after)).reveal() == KEY
 
-    async def test_printed_seal_contains_no_secret(self, seal):
+    async def test_repr_and_str_of_a_seal_contain_no_secret(self, seal):
         blob = await seal.wrap(KEY)
         for text in (repr(seal), str(seal)):
             assert KEY.hex() not in text

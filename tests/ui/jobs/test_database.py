@@ -45,7 +45,7 @@ def revoke(user, url):
         execute(url, "SELECT 1")
 
 
-def test_presets_create_users_with_exactly_their_access(open_user, job_api, postgres, account):
+def test_role_presets_create_users_with_exactly_the_described_privileges(open_user, job_api, postgres, account):
     mount = job_api.mount("database")
     user = open_user(job_api.token)
     user.tab.allow("status of 400")

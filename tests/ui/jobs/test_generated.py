@@ -88,7 +88,7 @@ def crawl(user, namespace):
     return pages
 
 
-def test_titles_and_labels_are_words_on_every_generated_page(user, namespace):
+def test_titles_and_labels_are_human_readable_on_every_generated_page(user, namespace):
     user.tab.go(f"?namespace={namespace}")
     for mount in MOUNTS:
         labels = user.page.evaluate(LIST_LABELS, mount)
@@ -102,7 +102,7 @@ def test_titles_and_labels_are_words_on_every_generated_page(user, namespace):
 
 
 @pytest.mark.parametrize("capabilities", ['"list"', '"list", "read"'])
-def test_token_without_write_access_is_offered_nothing_that_is_denied(open_user, job_api, namespace, capabilities):
+def test_token_without_write_access_is_offered_no_denied_action(open_user, job_api, namespace, capabilities):
     token = job_api.create_token(f'path "{namespace}/*" {{ capabilities = [{capabilities}] }}')
     pages = crawl(open_user(token), namespace)  # a denied request is a console error, which fails the test
     assert f"#ssh/roles/?namespace={namespace}&view=all" in pages
@@ -193,7 +193,7 @@ def test_picker_and_lists_find_one_of_many_entities_and_certificates(user, job_a
 
 
 @pytest.mark.parametrize("capabilities", limit_cases(['"list", "read"', '"list"', '"read"'], 1))
-def test_handwritten_engine_pages_offer_a_reader_no_change(tab, api, capabilities):
+def test_handwritten_engine_pages_offer_no_write_action_to_a_read_only_token(tab, api, capabilities):
     prefixes = ("pki", "database", "transit", "sys/external-keys")
     rules = "".join(f'path "{prefix}/*" {{ capabilities = [{capabilities}] }}\n' for prefix in prefixes)
     tab.switch_token(api.create_token(rules))

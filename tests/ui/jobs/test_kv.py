@@ -43,7 +43,7 @@ def create_author(api, mount):
     return api.create_token(f'path "{mount}/*" {{ capabilities = ["create", "read", "update", "list"] }}')
 
 
-def test_a_dotenv_file_is_imported_and_its_export_changes_nothing(open_user, job_api, tmp_path):
+def test_dotenv_file_is_imported_and_reimporting_its_export_changes_nothing(open_user, job_api, tmp_path):
     mount, file = job_api.mount("kv-v2"), tmp_path / ".env"
     file.write_bytes(DOTENV.encode())
     user = open_user(create_author(job_api, mount))
@@ -67,7 +67,7 @@ def test_a_dotenv_file_is_imported_and_its_export_changes_nothing(open_user, job
     expect(user.page.get_by_role("dialog")).to_contain_text("No differences.")
 
 
-def test_a_key_that_prod_lacks_is_copied_and_its_other_keys_stay_identical(open_user, job_api):
+def test_key_is_copied_between_environments_without_changing_the_other_keys(open_user, job_api):
     mount = job_api.mount("kv-v2")
     others = '"n":1.10,"id":12345678901234567891,"pem":"x\\r\\n","__proto__":{"a":1E3}'
 
@@ -93,7 +93,7 @@ def test_a_key_that_prod_lacks_is_copied_and_its_other_keys_stay_identical(open_
     expect(user.page.get_by_role("row").filter(has_text=MARKUP)).to_contain_text("Different")
 
 
-def test_a_shared_secret_is_read_once_without_a_login(open_user, job_api):
+def test_share_link_reveals_a_secret_once_without_a_login(open_user, job_api):
     mount, value = job_api.mount("kv-v2"), unique("shared")
     job_api.write(f"{mount}/data/wifi", data={MARKUP: value})
     user = open_user(create_author(job_api, mount), permissions=["clipboard-read"])

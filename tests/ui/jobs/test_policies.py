@@ -4,7 +4,7 @@ from playwright.sync_api import expect
 from support.harness.clients.browser import API, unique
 
 
-def test_narrowing_a_built_policy_lists_the_denied_caller_before_the_save(user):
+def test_narrowing_a_policy_in_the_builder_lists_the_callers_it_would_deny_before_saving(user):
     api, name = user.api, unique("shop")
     mount = api.mount("kv-v2")
     api.write_many([f"{mount}/data/{path}" for path in ("shop/db", "shop/api/key", "shopping/db")], data={"a": "1"})

@@ -323,7 +323,7 @@ def test_untrusted_reserve_file_is_not_written_to(tmp_path: Path, kind: str) -> 
     assert vote_store.load() == (3, "n1")
 
 
-def test_journal_that_lacks_one_entry_at_either_end_does_not_open(tmp_path: Path) -> None:
+def test_journal_with_a_gap_before_or_after_the_applied_index_does_not_open(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     journal.restart_at(40, 3)
     journal.close()

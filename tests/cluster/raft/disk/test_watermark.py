@@ -141,7 +141,7 @@ def test_lost_uncommitted_entries_are_superseded_by_a_new_leader() -> None:
     assert serves_reads(world, victim.core)
 
 
-def test_killing_all_nodes_at_once_loses_no_acknowledged_entry() -> None:
+def test_killing_all_nodes_simultaneously_loses_no_acknowledged_entry() -> None:
     world = build_fault_free_world()
     commit_writes(world, wait_for_leader(world), 20)
     for node in world.nodes.values():

@@ -137,7 +137,9 @@ def test_read_needs_a_majority_of_voters_to_acknowledge_its_own_round_and_term(v
 @pytest.mark.parametrize(
     ("voters", "is_learner", "is_immediate"), [(3, False, True), (3, True, False), (4, False, False)]
 )
-def test_read_request_skips_the_round_only_if_its_sender_and_the_leader_are_a_quorum(voters, is_learner, is_immediate):
+def test_read_request_skips_the_heartbeat_round_only_if_its_sender_and_the_leader_are_a_quorum(
+    voters, is_learner, is_immediate
+):
     paused = PausedCluster(voters, learners=1)
     sender = paused.learners[0] if is_learner else paused.followers[0]
     paused.leader.receive(sender.name, messages.ReadRequest(paused.term, 7))

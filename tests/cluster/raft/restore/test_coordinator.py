@@ -348,7 +348,9 @@ def start_paused_restore(paused: PausedCluster) -> RestoreRequest:
 
 
 @pytest.mark.parametrize(("voters", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2)])
-def test_restore_is_appended_once_a_majority_of_voters_has_staged_this_state_in_this_term(voters, needed) -> None:
+def test_restore_entry_is_appended_once_a_majority_of_voters_has_staged_the_snapshot_in_this_term(
+    voters, needed
+) -> None:
     paused = PausedCluster(voters, learners=1)
     restore = start_paused_restore(paused)
     acknowledge_stage(paused, paused.learners[0])

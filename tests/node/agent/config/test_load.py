@@ -123,7 +123,7 @@ def test_an_unknown_key_warns(load):
     assert "pid_file" in str(*loaded.notices)
 
 
-def test_the_proxy_warns_about_templates_and_has_its_own_variables(load):
+def test_proxy_warns_about_templates_and_reads_its_own_environment_variables(load):
     loaded = load(
         LISTENER + "cache {}\n" + TEMPLATE, program="proxy", environ={"VAULT_PROXY_DISABLE_KEEP_ALIVES": "caching"}
     )

@@ -79,7 +79,7 @@ async def test_a_request_survives_the_revocation_of_the_auto_auth_token(app):
         assert proxy.running.metric("auth.success") == 2
 
 
-async def test_while_logins_fail_requests_have_no_token(app):
+async def test_requests_are_forwarded_without_a_token_while_auto_auth_fails(app):
     (app.directory / "secret-id").write_text("wrong")
     async with running_proxy(app, FORCE) as proxy:
         assert (await proxy.get("sys/health")).status == 200
@@ -120,7 +120,9 @@ async def test_requests_carry_the_latest_index_and_the_configured_namespace(app,
     assert sent == [(newer, "org/team")] * 2
 
 
-async def test_clients_own_index_is_kept_and_an_inconsistent_read_is_forwarded_to_the_active_node(app, upstream):
+async def test_index_header_of_the_client_is_kept_and_an_inconsistent_read_is_forwarded_to_the_active_node(
+    app, upstream
+):
     latest, own = (base64.b64encode(b"v1:cluster:%d:0:00" % index).decode() for index in (10, 11))
     upstream.script("write", respond(X_Vault_Index=latest))
     upstream.script("read", fail(412), respond())

@@ -11,11 +11,11 @@ BAO = BINARY.with_name("bao")
 
 
 @pytest.mark.parametrize("binary", [BINARY, BAO], ids=["strongroom", "bao"])
-async def test_scenario_gives_the_expected_results_against_our_server(app, rabbit, binary):
+async def test_both_proxies_give_the_expected_results_against_a_strongroom_server(app, rabbit, binary):
     assert await run_scenario(app, rabbit, binary) == EXPECTED_RESULTS
 
 
-async def test_against_openbao_static_secrets_are_not_cached(rabbit, tmp_path):
+async def test_static_secrets_are_not_cached_with_an_openbao_server(rabbit, tmp_path):
     with running_dev(binary=BAO) as server:
         app = Application(server.address, server.token, tmp_path)
         assert await run_scenario(app, rabbit, BINARY) == EXPECTED_RESULTS

@@ -162,7 +162,7 @@ async def test_a_lease_revoked_while_in_flight_is_not_cached(proxy, upstream):
     assert (await proxy.call(*REQUESTS["lease"])).json()["lease_id"] == "db/creds/a/2"
 
 
-async def test_a_full_cache_still_forwards(proxy, monkeypatch, log):
+async def test_requests_are_forwarded_uncached_when_the_cache_is_full(proxy, monkeypatch, log):
     monkeypatch.setattr(lease_cache, "ENTRIES_MAX", 2)
     await list_hits(proxy)
     assert await list_hits(proxy) == {"parent", "lease"}

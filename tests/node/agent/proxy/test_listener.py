@@ -48,7 +48,7 @@ async def test_a_unix_socket_has_its_mode_and_is_removed(app, tmp_path_factory):
     assert not path.exists()
 
 
-async def test_tls_requires_a_client_certificate_and_reloads_its_own(app, tmp_path):
+async def test_tls_listener_requires_a_client_certificate_and_reloads_its_server_certificate(app, tmp_path):
     old, new, clients, port = trustme.CA(), trustme.CA(), trustme.CA(), free_port()
     for name, ca in (("old", old), ("new", new), ("clients", clients)):
         ca.cert_pem.write_to_path(tmp_path / name)

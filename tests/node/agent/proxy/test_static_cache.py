@@ -90,7 +90,7 @@ async def test_entry_is_invalidated_when_the_token_loses_access_at_the_server(ap
         assert (await proxy.get(path, token)).status == 403
 
 
-async def test_nothing_is_served_without_the_server(app, path, relay):
+async def test_cached_secret_is_not_served_while_the_server_is_unreachable(app, path, relay):
     connection = {"address": f"http://{relay.address}", "vault": "retry { num_retries = -1 }"}
     async with running_proxy(app, STATIC, AUTO_TOKEN, **connection) as proxy:
         await proxy.get_until(path, is_hit)

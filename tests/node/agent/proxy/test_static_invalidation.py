@@ -185,7 +185,7 @@ async def test_write_drops_the_entry_unless_the_server_rejected_it(server, statu
         "identity/entity/name/ann",
     ],
 )
-async def test_write_that_can_withdraw_access_drops_every_entry(server, path):
+async def test_write_that_can_revoke_access_drops_every_entry(server, path):
     await server.fill()
     await server.cache.send(build_request("PUT", path, token="admin"), server.respond)
     assert not await server.is_hit()

@@ -31,7 +31,7 @@ def test_dependencies_are_discovered_in_rounds():
     assert result.used == (SecretList("kv"), *reads)
 
 
-def test_a_write_is_identified_by_its_arguments_and_never_shows_them():
+def test_write_dependency_is_identified_by_its_arguments_and_hides_them_in_repr():
     template = parse_template('{{ secret "a/b" "y=hunter2" "x=1" }}{{ secret "/a/b/" " x = 1" "y=hunter2" }}')
     (write,) = template.evaluate({}, INPUTS).missing
     assert write == SecretWrite("a/b", (("x", "1"), ("y", "hunter2")))
@@ -64,22 +64,22 @@ def test_writes_and_plugins_wait_for_the_reads_that_may_supply_their_arguments()
     assert template.evaluate(values, INPUTS).missing == (PluginOutput("sign", ("x",)), SecretWrite("b", (("k", "x"),)))
 
 
-def test_changing_a_secret_affects_no_later_evaluation():
+def test_template_that_mutates_a_secret_does_not_affect_later_evaluations():
     text = '{{ with secret "v1/app" }}{{ len .Data }}{{ $_ := sprig_set .Data "new" 1 }}{{ len .Data }}{{ end }}'
     assert render(text) == render(text) == b"34"
 
 
-def test_time_and_randomness_come_from_the_inputs():
+def test_time_and_random_functions_use_the_injected_inputs():
     text = '{{ timestamp }} {{ timestamp "unix" }} {{ sprig_now }} {{ sprig_randInt 5 9 }} {{ sprig_randAlphaNum 2 }}'
     assert render(text) == b"2026-01-03T03:04:05Z 1767409445 2026-01-03 03:04:05.25 +0000 UTC 8 99"
 
 
-def test_a_template_file_keeps_its_bytes():
+def test_template_preserves_bom_invalid_utf8_and_line_endings():
     source = b"\xef\xbb\xbfa\xff\r\n{{- 1\r\n}}\r\n"
     assert parse_template(source).evaluate({}, INPUTS).output == b"\xef\xbb\xbfa\xff1\r\n"
 
 
-def test_a_wrapped_response_has_its_fields():
+def test_wrapped_response_exposes_its_wrap_info_to_the_template():
     body = b'{"data": null, "wrap_info": {"token": "t", "ttl": 60, "creation_time": "2026-01-03T04:04:05.5+01:00"}}'
     text = (
         '{{ with secret "a" }}{{ .WrapInfo.Token }} {{ .WrapInfo.CreationTime | toJSON }} {{ toJSON .Data }}{{ end }}'

@@ -51,7 +51,7 @@ def test_the_reference_page_lists_every_function():
         ('"\\xff" | toJSON', '"\\ufffd"'),
     ],
 )
-def test_values_that_go_rejects_or_prints_differently_by_version(action, output):
+def test_numbers_render_where_go_rejects_them_or_varies_by_version(action, output):
     assert render(f'{{{{ with secret "v1/types" }}}}{{{{ {action} }}}}{{{{ end }}}}').decode() == output
 
 

@@ -67,7 +67,7 @@ def test_template_output_amplification_is_limited(text, reason):
         render(text)
 
 
-def test_the_deepest_template_can_print_the_deepest_value():
+def test_maximally_nested_template_prints_a_maximally_nested_value():
     value = '{{ $v := print (sprig_repeat 99 `{"a":`) 1 (sprig_repeat 99 "}") | parseJSON }}'
     calls = "print $v (toJSON $v) (toYAML $v) (toTOML $v) (spew_sdump $v) (printf `%#v` $v)"
     assert render(value + "{{ " + "print (" * 99 + calls + ")" * 99 + " }}").count(b"map[a:") == 99

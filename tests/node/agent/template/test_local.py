@@ -33,7 +33,7 @@ def test_only_a_regular_file_within_the_limit_is_read(tmp_path):
             load_local(FileContents(str(tmp_path / name)))
 
 
-def test_an_unknown_address_function_is_named():
+def test_unknown_sockaddr_function_is_reported_by_name():
     with pytest.raises(LocalError, match='function "GetMood" not defined'):
         load_local(HostAddress("GetMood"))
 

@@ -84,7 +84,7 @@ async def test_cidr_error_needs_a_valid_secret_id_and_consumes_no_use(roles):
     assert await roles.login("web", secret_id, "10.1.2.3")
 
 
-async def test_a_role_without_secret_ids_is_bound_to_addresses(roles):
+async def test_role_without_bind_secret_id_enforces_its_bound_cidrs(roles):
     await roles.role(bind_secret_id=False, secret_id_bound_cidrs="10.0.0.0/8")
     assert await roles.login("web", "", "10.0.0.1")
     with pytest.raises(BadRequest, match="unauthorized by CIDR restrictions on the role"):

@@ -136,7 +136,7 @@ async def test_a_login_reads_no_resource_outside_the_bound_resource_groups(node,
     assert not azure.find_requests("payroll")
 
 
-async def test_metadata_has_only_what_the_token_confirms(node, azure, vm):
+async def test_metadata_includes_only_values_that_the_token_verifies(node, azure, vm):
     await write_role(node)
     token = azure.issue_token(vm)
     assert "vm_name" not in (await log_in(node, token, vm_name="db")).metadata
@@ -194,7 +194,7 @@ async def test_a_scale_set_logs_in(node, azure, permit, is_flexible):
             await log_in(node, token, vmss_name="web")
 
 
-async def test_any_resource_logs_in_with_its_id(node, azure, permit):
+async def test_non_vm_resource_logs_in_with_its_resource_id(node, azure, permit):
     permit("Microsoft.Web/sites/*/read")
     await write_role(node, bound_resource_groups="web", bound_locations="westeurope")
     for name in ("shop", "shop/slots/staging"):

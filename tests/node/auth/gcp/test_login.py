@@ -123,7 +123,7 @@ async def test_only_a_short_lived_token_of_a_bound_account_is_accepted(node, gcp
     assert "is disabled" in await explain_rejection(node, sign(node, web))
 
 
-async def test_the_wildcard_allows_only_the_accounts_of_the_bound_projects(node, gcp, web):
+async def test_wildcard_service_account_allows_only_accounts_of_the_bound_projects(node, gcp, web):
     await write_role(node, type="iam", bound_service_accounts="*", bound_projects=PROJECT)
     assert await log_in(node, sign(node, web))
     foreign = gcp.iam.add_account("web", project=f"{PROJECT}2")
@@ -132,7 +132,7 @@ async def test_the_wildcard_allows_only_the_accounts_of_the_bound_projects(node,
     assert await explain_rejection(node, sign(node, web), PermissionDenied)
 
 
-async def test_an_iam_role_accepts_an_instance_only_with_inference(node, gcp, web, instance):
+async def test_iam_role_accepts_an_instance_token_only_with_allow_gce_inference(node, gcp, web, instance):
     await write_role(node, type="iam", bound_service_accounts=web.unique_id)
     token = gcp.sign_identity_token(web, "http://vault/web", instance)
     auth = await log_in(node, token)
@@ -203,14 +203,14 @@ async def test_instance_groups_are_searched_on_every_page(node, gcp, web, instan
     assert await log_in(node, token)
 
 
-async def test_the_compute_viewer_role_is_sufficient_for_instances(node, gcp, root_account, web, instance):
+async def test_instance_login_and_renewal_need_only_compute_instances_get(node, gcp, root_account, web, instance):
     root_account.permissions = ["compute.instances.get"]
     await write_role(node, type="gce", bound_service_accounts=web.email)
     auth = await log_in(node, gcp.sign_identity_token(web, "vault/web", instance))
     assert (await node.request("update", "auth/token/renew-self", auth.client_token)).auth.lease_duration == 3600
 
 
-async def test_a_renewal_repeats_the_lookups(node, gcp, web, instance):
+async def test_renewal_rechecks_the_instance_and_the_role(node, gcp, web, instance):
     await node.request("update", "auth/gcp/config", gce_metadata="")
     await write_role(node, type="gce", bound_projects=PROJECT, bound_labels="tier:web")
     auth = await log_in(node, gcp.sign_identity_token(web, "vault/web", instance))
@@ -259,7 +259,7 @@ async def test_login_fails_if_the_role_changes_while_gcp_is_queried(node, web, m
     assert "changed during the login" in await explain_rejection(node, sign(node, web))
 
 
-async def test_an_account_token_is_not_renewed_by_a_role_recreated_for_instances(node, web):
+async def test_iam_token_is_not_renewed_if_its_role_is_recreated_as_a_gce_role(node, web):
     await write_role(node, type="iam", bound_service_accounts=web.email)
     auth = await log_in(node, sign(node, web))
     await node.request("delete", "auth/gcp/role/web")

@@ -46,12 +46,12 @@ async def mount():
         ("config/rotate-root", {}, "does not have credentials"),
     ],
 )
-async def test_invalid_input_is_rejected_by_cause(mount, path, fields, message):
+async def test_invalid_role_or_config_is_rejected_with_its_reason(mount, path, fields, message):
     with pytest.raises(BadRequest, match=message):
         await mount.request("update", path, fields)
 
 
-async def test_accounts_and_labels_are_edited(mount):
+async def test_service_accounts_and_labels_can_be_added_to_and_removed_from_a_role(mount):
     await mount.request("update", "role/iam", {"type": "iam", "service_accounts": "b,a", "project_id": "p"})
     await mount.request("update", "role/iam/service-accounts", {"add": "c", "remove": "a"})
     role = await mount.body("read", "role/iam")
@@ -69,7 +69,7 @@ async def test_accounts_and_labels_are_edited(mount):
     assert (await mount.body("list", "roles"))["keys"] == ["gce", "iam"]
 
 
-async def test_a_role_that_any_project_could_use_gets_a_warning(mount):
+async def test_gce_role_without_bound_projects_gets_a_warning(mount):
     assert "set bound_projects" in (await mount.request("update", "role/a", {"type": "gce"})).warnings[0]
     assert await mount.request("update", "role/a", GCE) is None
 
@@ -93,7 +93,7 @@ async def test_endpoints_are_merged_and_an_empty_one_is_removed(mount):
         "https://storage.googleapis.com/bucket",
     ],
 )
-async def test_the_nodes_identity_is_used_only_with_google(mount, service, url):
+async def test_node_identity_is_rejected_with_a_custom_endpoint_outside_google(mount, service, url):
     with pytest.raises(BadRequest, match="node's own identity"):
         await mount.request("update", "config", {"custom_endpoint": {service: url}})
     await mount.request("update", "config", {"custom_endpoint": {"api": url}})  # its calls carry no token

@@ -38,7 +38,7 @@ def build_overage_claims(endpoint):
     return {"_claim_names": {"groups": "src1"}, "_claim_sources": {"src1": {"endpoint": endpoint}}}
 
 
-async def test_groups_in_the_token_need_no_request(oidc_mount, provider, graph):
+async def test_groups_claim_in_the_token_causes_no_graph_request(oidc_mount, provider, graph):
     await configure(oidc_mount, provider)
     assert (list((await log_in(oidc_mount, provider)).groups), graph.requests) == (["dev", "ops"], [])
 
@@ -51,7 +51,7 @@ async def test_groups_overage_is_resolved_before_claims_are_bound(oidc_mount, pr
     assert list((await log_in(oidc_mount, provider)).groups) == MANY
 
 
-async def test_the_access_token_goes_only_to_graph(oidc_mount, provider, graph):
+async def test_access_token_is_sent_only_to_microsoft_graph(oidc_mount, provider, graph):
     await configure(oidc_mount, provider)
     provider.user = {
         "sub": "ann",
@@ -63,7 +63,7 @@ async def test_the_access_token_goes_only_to_graph(oidc_mount, provider, graph):
     assert not graph.requests
 
 
-async def test_fetch_groups_replaces_the_tokens_groups(oidc_mount, provider, graph):
+async def test_fetch_groups_replaces_the_groups_claim_with_groups_from_graph(oidc_mount, provider, graph):
     await configure(oidc_mount, provider, fetch_groups="true")
     assert list((await log_in(oidc_mount, provider)).groups) == MANY
     assert graph.paths() == ["POST /v1.0/me/getMemberObjects"]
@@ -71,7 +71,7 @@ async def test_fetch_groups_replaces_the_tokens_groups(oidc_mount, provider, gra
 
 
 @pytest.mark.parametrize("fetch_groups", [False, True])
-async def test_a_jwt_login_gets_only_its_own_users_groups(oidc_mount, provider, fetch_groups):
+async def test_jwt_login_gets_only_the_groups_of_its_own_user(oidc_mount, provider, fetch_groups):
     await configure(oidc_mount, provider, fetch_groups=fetch_groups)
     login = {"role": "dev", "jwt": provider.sign(oid="ann", **build_overage_claims(LEGACY_ENDPOINT))}
     response = await oidc_mount.request("update", "login", {**login, "distributed_claim_access_token": "anns"})

@@ -19,7 +19,7 @@ from .conftest import BACK
 pytestmark = pytest.mark.integration
 
 
-def test_test_provider_lets_clients_close_the_connection(provider):
+def test_fake_provider_leaves_closing_the_connection_to_the_client(provider):
     """Otherwise a client's connection could still be open when its test finishes."""
     with closing(HTTPSConnection(urlsplit(provider.address).netloc, context=provider.client_tls())) as connection:
         connection.request("GET", "/jwks")

@@ -71,7 +71,7 @@ async def test_device_login_fails_if_denied_or_with_wrong_claims(oidc_mount, pro
 
 
 @pytest.mark.parametrize(("path", "error"), [("", BadRequest), ("/token", UpstreamFailed)])
-async def test_device_login_needs_a_provider_with_the_grant(mount, provider, path, error):
+async def test_device_login_fails_if_the_provider_lacks_the_device_grant(mount, provider, path, error):
     provider.document = {"device_authorization_endpoint": path and provider.address + path}
     await mount.configure(provider)
     with pytest.raises(error, match="device"):

@@ -256,7 +256,7 @@ async def test_reviewer_token_is_selected_by_precedence(mount, cluster, tmp_path
     await expect_denial(mount, caller)
 
 
-async def test_without_a_ca_the_systems_cas_are_trusted(mount, tmp_path, monkeypatch):
+async def test_system_cas_are_trusted_if_no_ca_is_configured(mount, tmp_path, monkeypatch):
     system_ca, pod_ca = trustme.CA(), trustme.CA()
     system_ca.cert_pem.write_to_path(tmp_path / "system.crt")
     pod_ca.cert_pem.write_to_path(tmp_path / "ca.crt")

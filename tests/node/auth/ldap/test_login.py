@@ -133,7 +133,7 @@ async def test_userattr_and_custom_filters_select_the_user_and_groups(ldap):
         await ldap.login("ann")
 
 
-async def test_login_reports_the_former_alias(ldap):
+async def test_login_reports_the_dn_as_a_former_alias(ldap):
     """The user then keeps the existing entity and its policies."""
     await ldap.configure(userfilter="(mail={{.Username}})")
     login = (await ldap.login("ann@example.org", "ann-pw")).login

@@ -51,7 +51,7 @@ async def test_policies_come_from_all_pages_of_groups_and_from_the_user(node):
     assert sorted((await node.request(*LOGIN, password=PASSWORD)).auth.policies) == ["default", "local", "own"]
 
 
-async def test_okta_may_list_thousands_of_groups_in_one_page(node, okta):
+async def test_login_accepts_thousands_of_groups_in_one_page(node, okta):
     okta.groups, okta.page_size = [*(f"team-{number}" for number in range(2000)), "Shop"], 10_000
     assert "shop" in (await node.request(*LOGIN, password=PASSWORD)).auth.policies
 

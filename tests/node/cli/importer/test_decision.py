@@ -19,7 +19,7 @@ def run_round(baseline, source, target, step="round"):
 
 
 @given(st.lists(STEPS))
-def test_a_target_that_only_the_import_writes_converges_without_conflicts(steps):
+def test_target_converges_without_conflicts_if_only_the_import_writes_to_it(steps):
     baseline, source, target = Baseline(), "", ""
     for number, step in enumerate([*steps, "round"]):
         if step.endswith("source"):
@@ -50,5 +50,5 @@ def test_an_item_deleted_on_the_target_is_not_created_again():
     assert decide(Baseline("a", "a"), Observation("b", "", "b", "")) is Status.CONFLICT
 
 
-def test_a_write_that_read_back_differently_is_not_repeated():
+def test_write_is_not_repeated_if_the_target_read_it_back_differently():
     assert decide(Baseline("a", UNCLAIMED), Observation("a", "x", "a", "x")) is Status.DIFFERENT

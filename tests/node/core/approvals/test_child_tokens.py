@@ -8,7 +8,7 @@ READ_ALL = 'path "kv/*" { capabilities = ["read"] }'
 
 
 @pytest.mark.parametrize("kind", ["service", "batch"])
-async def test_child_token_needs_the_approval_and_is_its_parents_entity(team, kind):
+async def test_child_token_needs_approval_and_shares_the_entity_of_its_parent(team, kind):
     await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
     await team.add_person("alice", "gated", "creator", "approver")
     await team.set_members("alice", "bob", "carol")
@@ -29,7 +29,7 @@ async def test_child_token_needs_the_approval_and_is_its_parents_entity(team, ki
         ("create/people", {"policies": ["gated"], "entity_alias": "second"}),
     ],
 )
-async def test_new_token_cannot_shed_the_policy_or_the_entity(team, pattern, path, fields):
+async def test_new_token_cannot_drop_the_control_group_policy_or_the_entity(team, pattern, path, fields):
     await team.policy("gated", team.build_rule(pattern))
     await team.policy("reader", READ_ALL + '\npath "auth/token/create*" { capabilities = ["update"] }')
     await team.add_person("alice", "gated", "reader")
@@ -37,7 +37,7 @@ async def test_new_token_cannot_shed_the_policy_or_the_entity(team, pattern, pat
         await team.send("alice", "update", f"auth/token/{path}", **fields)
 
 
-async def test_new_token_without_access_to_controlled_paths_needs_neither(team):
+async def test_new_token_without_access_to_controlled_paths_may_drop_the_policy_and_the_entity(team):
     await team.policy("dev", 'path "kv/data/dev/*" { capabilities = ["read"] }')
     await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
     await team.add_person("alice", "gated", "creator", "dev")
@@ -47,7 +47,7 @@ async def test_new_token_without_access_to_controlled_paths_needs_neither(team):
 @pytest.mark.parametrize(
     "path", ["auth/token/create", "auth/token/create-orphan", "auth/token/create/people", "a/auth/token/create"]
 )
-async def test_new_token_without_the_policy_cannot_be_one_that_creates_tokens(team, path):
+async def test_new_token_without_the_control_group_policy_may_not_create_tokens(team, path):
     """Its own children would be free of the condition, and a role or sudo can give them access."""
     await team.root("sys/namespaces/a")
     await team.policy("gated", team.build_rule("a/kv/*" if path.startswith("a/") else "kv/*"))
@@ -59,7 +59,7 @@ async def test_new_token_without_the_policy_cannot_be_one_that_creates_tokens(te
     assert await team.send("alice", "update", "auth/token/create", policies=["issuer", "gated"])
 
 
-async def test_new_token_cannot_shed_the_policy_and_keep_the_access_of_its_groups_in_a_namespace(team, tenant):
+async def test_new_token_cannot_drop_the_policy_and_keep_the_access_of_its_groups_in_a_namespace(team, tenant):
     await team.policy("gated", team.build_rule("a/kv/data/prod/*"))
     await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
     await tenant.policy("open", READ_ALL)

@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 DENY = "sys/control-group/deny"
 
 
-async def test_own_foreign_and_repeated_approvals_do_not_count(team):
+async def test_approvals_by_the_requester_by_non_members_and_duplicates_do_not_count(team):
     await team.set_members("alice", "bob", "carol")
     pending = await team.defer()
     assert not await team.approve(pending, "eve", "root", "bob")
@@ -35,7 +35,7 @@ async def test_factors_of_all_policies_must_be_satisfied_also_by_indirect_member
     assert (pending.ttl, await team.approve(pending), await team.approve(pending, "eve")) == (300, False, True)
 
 
-async def test_pending_lists_what_the_caller_sent_or_may_approve(team):
+async def test_pending_list_has_the_requests_that_the_caller_sent_or_may_approve(team):
     entityless = await team.node.token("gated")
     own, other = await team.defer(), await team.defer(entityless)
     await team.add_person("carol", "default")  # a member without the capability
@@ -89,7 +89,7 @@ async def test_requester_withdraws_a_request(team):
         await team.unwrap(pending)
 
 
-async def test_conditions_do_not_keep_anyone_from_listing_denying_or_withdrawing(team):
+async def test_listing_denying_and_withdrawing_requests_need_no_approval_or_mfa(team):
     await team.policy("gated", team.build_rule("*"))
     await team.policy("approver", 'path "sys/control-group/*" { capabilities = ["update"]\n mfa_methods = ["phone"] }')
     pending = await team.defer()

@@ -85,7 +85,7 @@ async def test_approval_covers_the_engines_own_policy_check_of_an_equivalent_pat
     assert (await team.send("root", "read", "sys/mounts/kv")).data["description"] == "approved"
 
 
-async def test_tool_that_needs_no_policy_is_denied_by_a_control_group_on_its_path(team):
+async def test_control_group_denies_a_path_that_otherwise_needs_no_policy(team):
     await team.policy("gated", team.build_rule("sys/search"))
     with pytest.raises(PermissionDenied):
         await team.send("alice", "update", "sys/search", path="kv/")
@@ -187,7 +187,7 @@ async def test_stricter_policy_applies_to_an_approved_request(team):
         await team.unwrap(pending)
 
 
-async def test_removed_control_group_does_not_release_a_request_or_let_it_run_twice(team):
+async def test_removing_a_control_group_neither_waives_the_approval_nor_allows_a_second_unwrap(team):
     pending = await team.defer()
     await team.policy("gated", READ_ALL)
     with pytest.raises(BadRequest, match="needs further approval"):
@@ -271,7 +271,7 @@ async def test_request_with_the_report_header_neither_runs_nor_waits_for_approva
     assert json.loads(bytes(stored.data["data"])) == {"password": "hunter2"}
 
 
-async def test_approval_does_not_replace_sudo_and_cannot_seal_another_node(team):
+async def test_approval_does_not_replace_sudo_and_cannot_be_used_for_sys_seal(team):
     await team.policy("gated", team.build_rule("sys/audit") + team.build_rule("sys/seal").replace("list", "sudo"))
     with pytest.raises(PermissionDenied):
         await team.send("alice", "read", "sys/audit")
@@ -295,7 +295,7 @@ async def test_condition_applies_to_every_spelling_of_a_name(team):
     await team.defer("alice", "read", "auth/userpass/users/aDMIN")
 
 
-async def test_request_in_a_namespace_is_unwrapped_from_anywhere(team, tenant):
+async def test_request_in_a_namespace_can_be_unwrapped_in_the_root_namespace(team, tenant):
     pending = await tenant.defer()
     assert (await team.list_pending("bob"), await tenant.list_pending("bob")) == ([], [pending.accessor])
     await tenant.approve(pending)
@@ -303,7 +303,7 @@ async def test_request_in_a_namespace_is_unwrapped_from_anywhere(team, tenant):
     assert b"hunter2" in response.raw.body
 
 
-async def test_groups_are_those_of_the_namespace_of_the_policy(team, tenant):
+async def test_approver_groups_are_resolved_in_the_namespace_of_the_policy(team, tenant):
     await team.policy("gated", team.build_rule("a/kv/data/prod/*"))
     await team.policy("approver", 'path "a/sys/control-group/authorize" { capabilities = ["update"] }')
     await tenant.policy("open", READ_ALL)
@@ -321,7 +321,7 @@ async def test_groups_are_those_of_the_namespace_of_the_policy(team, tenant):
     assert await tenant.unwrap(pending)
 
 
-async def test_tenants_condition_applies_to_a_guest_whose_home_policy_grants(team, tenant):
+async def test_control_group_of_a_tenant_applies_to_a_token_of_an_ancestor_namespace(team, tenant):
     await team.policy("gated", 'path "a/*" { capabilities = ["read"] }')
     await tenant.root("identity/group/name/guests", policies=["gated"], member_entity_ids=[team.entities["alice"]])
     pending = await tenant.defer(team.tokens["alice"])
@@ -342,7 +342,7 @@ async def test_approval_that_is_lost_during_the_unwrap_does_not_count(team, monk
         await team.unwrap(pending)
 
 
-async def test_response_of_a_lost_active_node_is_not_rebuilt_as_a_second_request(team):
+async def test_replay_after_a_failover_does_not_create_a_second_pending_request(team):
     request = Request(Operation.UPDATE, "kv/data/prod/db", {"data": {}}, token=team.tokens["alice"], written=("key",))
     with pytest.raises(Unavailable):
         await team.node.core.dispatcher.handle(request)
@@ -351,7 +351,7 @@ async def test_response_of_a_lost_active_node_is_not_rebuilt_as_a_second_request
 
 @pytest.mark.parametrize("operation", ["import", "sync"])
 @pytest.mark.parametrize("condition", ["control group", "MFA"])
-async def test_condition_on_a_secret_denies_its_import_and_sync(team, condition, operation):
+async def test_control_group_or_mfa_on_a_secret_denies_its_import_and_sync(team, condition, operation):
     path, fields = {
         "import": ("sys/import/secret/kv/prod/new", {"history": {}}),
         "sync": ("sys/sync/destinations/aws-sm/x/associations/set", {"mount": "kv", "secret_name": "prod/db"}),

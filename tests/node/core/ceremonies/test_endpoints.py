@@ -90,7 +90,7 @@ async def test_arbitrary_body_gives_a_response_or_a_request_error(unsealed, data
 @pytest.mark.parametrize(
     ("path", "body"), [("generate-root/attempt", {}), ("rekey/init", {"secret_shares": 1, "secret_threshold": 1})]
 )
-async def test_unauthenticated_cancel_does_not_end_a_concurrently_started_ceremony(unsealed, path, body):
+async def test_unauthenticated_cancel_does_not_cancel_a_concurrently_started_ceremony(unsealed, path, body):
     """Both requests are submitted before either one runs."""
     _, error = await asyncio.gather(
         endpoints.handle_ceremony_request(unsealed.seal_manager, "PUT", f"sys/{path}", body, is_authorized=True),

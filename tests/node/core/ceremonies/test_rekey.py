@@ -63,7 +63,7 @@ async def test_new_shares_replace_the_old_ones(unsealed):
     assert unsealed.read() == b"kept"
 
 
-async def test_rekey_to_one_share_and_back_to_several(unsealed):
+async def test_rekey_can_change_to_a_single_share_and_back_to_several(unsealed):
     single_share = await submit_shares(unsealed, (await start_rekey(unsealed, 1, 1))["nonce"], *unsealed.keys[:3])
     assert len(bytes.fromhex(single_share["keys"][0])) == 32
     two_shares = await submit_shares(unsealed, (await start_rekey(unsealed, 2, 2))["nonce"], single_share["keys"][0])
@@ -100,7 +100,7 @@ async def test_invalid_rekey_configuration_is_rejected(unsealed, body, message):
     assert await unsealed.request("GET", "rekey/init") == IDLE
 
 
-async def test_only_one_rekey_at_a_time_and_any_can_be_cancelled(unsealed):
+async def test_concurrent_rekey_is_rejected_and_cancel_resets_the_progress(unsealed):
     nonce = (await start_rekey(unsealed))["nonce"]
     with pytest.raises(BadRequest, match="rekey already in progress"):
         await start_rekey(unsealed)

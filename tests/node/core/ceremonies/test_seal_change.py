@@ -108,7 +108,7 @@ async def test_all_nodes_switch_to_the_new_seal_in_one_commit(node, standby, new
     assert await restart(node, new_seal()) == b"secret"
 
 
-async def test_a_change_to_shamir_cancels_a_rekey_that_would_leave_one_unseal_key(node):
+async def test_seal_change_to_shamir_cancels_a_rekey_in_progress(node):
     await node.seal_manager.rekey.start(RekeyBody(secret_shares=3, secret_threshold=2))
     await change_seal(node, create_seal())
     assert not node.seal_manager.rekey.get_status()["started"]
@@ -139,7 +139,7 @@ async def test_wrong_keys_change_nothing_and_never_reach_the_new_seal(node):
     assert (await submit(node, *node.keys[1:]))[0]["complete"]
 
 
-async def test_a_repeated_key_or_a_wrong_nonce_does_not_count(node):
+async def test_duplicate_key_share_or_wrong_nonce_does_not_advance_the_progress(node):
     await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
     with pytest.raises(BadRequest, match="already been provided"):
         await submit(node, node.keys[0])
@@ -148,7 +148,7 @@ async def test_a_repeated_key_or_a_wrong_nonce_does_not_count(node):
     assert node.seal_manager.seal_change.get_status()["progress"] == 1
 
 
-async def test_a_reload_cancels_the_attempt(node):
+async def test_config_reload_cancels_a_seal_change_in_progress(node):
     status, _ = await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
     node.seal_manager.stage_seal(NEW_SEALS["same-kind"]())
     with pytest.raises(BadRequest, match="no seal change is in progress"):
@@ -225,7 +225,7 @@ async def test_an_unreachable_standby_must_be_skipped_by_name(node, standby):
     assert "skipped: standby" in warning
 
 
-async def test_standby_that_misses_the_notification_is_reported_and_adopts_later(node, standby):
+async def test_standby_that_misses_the_notification_is_reported_and_adopts_the_new_seal_later(node, standby):
     standby.drops = {ADOPT}
     standby.seal_manager.stage_seal(NEW_SEALS["static"]())
     await standby.seal_manager.staged.adopt_if_current()

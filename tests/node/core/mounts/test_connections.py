@@ -47,7 +47,7 @@ def expect_outage(system, error):
         (OSError("no route"), "no route"),
     ],
 )
-def test_an_outage_names_the_system_and_the_reason(system, clock, error, reason):
+def test_outage_error_includes_the_system_name_and_the_reason(system, clock, error, reason):
     assert expect_outage(system, error) == f'database "pg" is unreachable ({reason})'
     assert (system.state, system.error, system.since) == ("away", reason, clock())
 

@@ -50,7 +50,7 @@ async def test_an_empty_value_removes_an_option(node):
     assert (await node.request("read", "sys/mounts/one")).data["options"] == {"version": "1"}
 
 
-async def test_the_plugin_may_be_named_in_the_config(node):
+async def test_mount_type_can_be_set_by_plugin_name_in_the_config(node):
     await node.request("update", "sys/mounts/one", type="plugin", config={"plugin_name": "kv"})
     assert (await node.request("read", "sys/mounts/one")).data["type"] == "kv"
 
@@ -121,7 +121,7 @@ async def test_a_setting_without_effect_gets_a_warning(node, kind, name, value):
     assert await node.request("update", "sys/auth/one/tune", **{name: type(value)()}) is None
 
 
-async def test_the_force_no_cache_that_the_cli_always_sends_causes_no_warning(node):
+async def test_force_no_cache_set_to_false_causes_no_warning(node):
     assert await node.request("update", "sys/mounts/secret/tune", max_lease_ttl="1h", force_no_cache=False) is None
 
 

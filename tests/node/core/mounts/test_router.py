@@ -42,7 +42,7 @@ def test_writes_predicate_is_rejected_on_a_path_that_declares_its_handling_node(
         Path("creds/{role}", writes=lambda _engine, _names: True)
 
 
-async def test_route_of_a_disabled_mount_is_not_that_of_its_successor(node):
+async def test_disabled_mount_has_no_route_after_its_path_is_reused(node):
     components = node.core.components
     await node.request("update", "sys/mounts/kv", type="kv")
     disabled = components.mounts.get("kv/")

@@ -145,7 +145,7 @@ async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, 
     assert [statement["Effect"] for statement in json.loads(aws.calls[-1]["Policy"])["Statement"]] == ["Allow", "Deny"]
 
 
-async def test_an_incomplete_role_is_stored_but_issues_nothing(node, aws):
+async def test_incomplete_role_is_stored_but_issues_no_credentials(node, aws):
     await write_role(node, "federation_token")
     assert "policy_arns or iam_groups is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     await write_role(node, "assumed_role", policy_document=POLICY, iam_tags="a=b")

@@ -37,7 +37,7 @@ def test_documented_commands_and_hvac_work_against_a_server(azure, tmp_path):
         client.adapter.close()
 
 
-def test_startup_imports_no_cloud_module_and_the_plugins_import_no_extra():
+def test_startup_imports_no_cloud_module_and_the_plugins_import_no_azure_library():
     program = """if True:
         import sys
         import strongroom_node.assembly, strongroom_node.server.node

@@ -65,7 +65,7 @@ async def test_disabling_the_mount_purges_its_service_principals(mount, azure):
 
 
 @pytest.mark.parametrize("kind", ["principal", "password", "persistent"])
-async def test_credentials_are_issued_despite_lag_and_throttling(mount, azure, kind):
+async def test_credentials_are_issued_despite_replication_lag_and_throttling(mount, azure, kind):
     azure.lag_seconds, azure.throttle_every = 60, 3
     await write_role_of_kind(mount, kind)
     if kind == "persistent":
@@ -79,7 +79,7 @@ async def test_credentials_are_issued_despite_lag_and_throttling(mount, azure, k
     assert not azure.graph.deleted
 
 
-async def test_without_groups_a_request_waits_for_only_one_entra_replication_delay(mount, azure):
+async def test_request_without_groups_waits_for_only_one_entra_replication_delay(mount, azure):
     await mount.write_role(["Reader", "Contributor"])
     azure.lag_seconds = 60
     await mount.issue()
@@ -89,7 +89,7 @@ async def test_without_groups_a_request_waits_for_only_one_entra_replication_del
 @pytest.mark.parametrize("kind", ["principal", "password"])
 @pytest.mark.parametrize("is_after", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("lag", [0, 60])
-async def test_a_creation_that_is_interrupted_at_any_call_leaves_nothing(mount, azure, kind, is_after, lag):
+async def test_creation_interrupted_at_any_call_leaves_no_azure_objects(mount, azure, kind, is_after, lag):
     await write_role_of_kind(mount, kind)
     await mount.write_role(ttl=300)
     azure.lag_seconds = lag
@@ -108,7 +108,7 @@ async def test_a_creation_that_is_interrupted_at_any_call_leaves_nothing(mount, 
 
 @pytest.mark.parametrize("kind", ["principal", "password"])
 @pytest.mark.parametrize("is_after", [False, True], ids=["before", "after"])
-async def test_a_revocation_that_is_interrupted_at_any_call_leaves_nothing(mount, azure, kind, is_after):
+async def test_revocation_interrupted_at_any_call_leaves_no_azure_objects(mount, azure, kind, is_after):
     await write_role_of_kind(mount, kind)
     await mount.write_role(ttl=1000)
     for skip in itertools.count():
@@ -126,7 +126,7 @@ async def test_a_revocation_that_is_interrupted_at_any_call_leaves_nothing(mount
 
 
 @pytest.mark.parametrize("kind", ["principal", "password"])
-async def test_a_revocation_does_not_trust_a_replica_that_lacks_the_new_credentials(mount, azure, kind):
+async def test_revocation_fails_until_the_new_credentials_have_replicated(mount, azure, kind):
     await write_role_of_kind(mount, kind)
     lease = await mount.issue()
     azure.lag_seconds = 60
@@ -182,7 +182,7 @@ async def test_disabling_the_mount_names_an_application_whose_deletion_is_unconf
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
 
-async def test_revocation_spares_foreign_objects_with_the_same_name(mount, azure):
+async def test_revocation_does_not_delete_foreign_objects_with_the_same_name(mount, azure):
     await mount.write_role(["Reader"])
     azure.graph.permissions[mount.root.principal_id].add(ALL_APPLICATIONS)
     azure.inject("PATCH", is_after=True, times=math.inf)
@@ -234,7 +234,7 @@ async def test_revocation_fails_after_the_tenant_has_changed(mount, azure):
         await mount.revoke(lease)
 
 
-async def test_rejections_name_their_cause_and_leave_nothing(mount, azure):
+async def test_rejected_creation_reports_its_cause_and_leaves_no_azure_objects(mount, azure):
     with pytest.raises(BadRequest, match="role 'app' does not exist"):
         await mount.issue()
     await mount.write_role(azure_roles=[{"role_name": "Reader", "scope": "/subscriptions/other"}])
@@ -305,7 +305,7 @@ async def test_creation_survives_a_server_error_and_leaves_no_duplicate(mount, a
     assert mount.describe_cloud() == mount.initial_state
 
 
-async def test_rejection_after_a_server_error_keeps_the_intent(mount, azure):
+async def test_creation_rejected_after_a_server_error_is_still_cleaned_up(mount, azure):
     await use_existing_application(mount)
     azure.inject("addPassword", status=503, is_after=True)
     azure.inject("addPassword", status=403)

@@ -19,7 +19,7 @@ async def read_role(mount):
     return (await mount.node.request("read", "azure/roles/app")).data
 
 
-async def test_names_and_ids_are_resolved_and_a_read_can_be_written_back(mount, azure):
+async def test_role_and_group_names_are_resolved_to_ids_and_a_read_can_be_written_back(mount, azure):
     role_id = azure.arm.define_role("O'Brien & Co")
     roles = [
         {"Role_Name": "o'brien & co", "scope": "/"},
@@ -161,7 +161,7 @@ async def test_disabling_the_mount_deletes_persistent_applications_or_names_them
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
 
-async def test_a_restored_mount_needs_its_persistent_roles_written_again(mount):
+async def test_persistent_role_must_be_rewritten_after_its_mount_is_restored_from_the_trash(mount):
     await mount.write_role(["Reader"], persist_app=True)
     await ENGINE.tear_down(mount.node.core.components.router.find("azure/").engine)
     with pytest.raises(BadRequest, match="write the role again"):

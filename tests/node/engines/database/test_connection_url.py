@@ -105,7 +105,7 @@ async def test_unknown_url_parameter_is_rejected_by_name(configure, postgres):
         await configure(f"{postgres.url}&ssl_mode=require")
 
 
-async def test_a_requirement_that_cannot_be_met_is_rejected_unless_it_is_already_stored(configure, monkeypatch):
+async def test_unsupported_url_requirement_is_rejected_unless_it_is_already_stored(configure, monkeypatch):
     url = f"{SAFE}?channel_binding=require"
     with pytest.raises(BadRequest, match="requires channel_binding, which is not supported"):
         await configure(url, verify_connection=False)

@@ -229,7 +229,7 @@ async def test_a_mistyped_placeholder_never_becomes_the_password(node, run_sql):
         ({"reassign_to": "shop"}, "the privileges of reassign_to"),
     ],
 )
-async def test_a_probable_mistake_in_a_role_gets_a_warning(node, fields, warning):
+async def test_role_with_a_likely_mistake_gets_a_warning(node, fields, warning):
     role = {"db_name": "pg", "creation_statements": "CREATE ROLE {{name}}; SELECT '{{1,2},{3,4}}'::int[]"}
     assert await node.request("update", "database/roles/app", **role) is None
     assert warning in (await node.request("update", "database/roles/app", **fields)).warnings[0]

@@ -168,7 +168,7 @@ async def test_root_password_stays_if_the_statements_change_nothing(node):
     await node.request("read", "db/creds/app")
 
 
-async def test_stored_password_is_not_sent_to_another_plugin_or_under_hide_root_to_another_server(node, database):
+async def test_stored_password_is_not_reused_for_another_plugin_or_for_another_server_with_hide_root(node, database):
     await node.expect_error("update", "db/config/one", plugin_name="other", username="root")
     assert "password" not in database.configs[-1]
     await node.request("update", "db/config/one", hide_root=True)

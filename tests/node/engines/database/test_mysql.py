@@ -282,7 +282,7 @@ async def test_a_missing_password_policy_is_accepted_and_no_user_is_created_with
     await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
 
 
-async def test_a_read_returns_a_username_only_if_the_field_was_written(node, mariadb):
+async def test_config_read_returns_a_username_only_if_the_field_was_written(node, mariadb):
     async def write_and_read(**fields):
         await node.request("update", "database/config/url", plugin_name="mysql-database-plugin", **fields)
         return (await node.request("read", "database/config/url")).data["connection_details"]

@@ -61,7 +61,7 @@ def test_server_that_rejects_scram_verifiers_gets_a_hint():
         raise error
 
 
-def test_a_missing_privilege_is_explained_with_the_servers_detail():
+def test_missing_privilege_error_includes_the_detail_from_the_server():
     detail = 'Only roles with the ADMIN option on role "readers" may grant this role.'
     error = InternalServerError.new({"C": "42501", "M": "permission denied", "D": detail})
     with (

@@ -261,7 +261,7 @@ async def test_login_is_disabled_if_the_revocation_statements_fail(harness):
 
 
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
-async def test_every_kind_of_administrator_drops_every_kind_of_user(harness):
+async def test_revocation_drops_users_for_every_combination_of_admin_and_user_privileges(harness):
     harness.admin("CREATE ROLE sales; GRANT sales TO keeper; CREATE TABLE leads (); ALTER TABLE leads OWNER TO sales")
     has_cycles = harness.admin("SELECT current_setting('server_version_num')::int < 160000") == [(True,)]
     if has_cycles:  # later versions make a creator a member of its roles, and so forbid this

@@ -186,7 +186,7 @@ async def test_rotation_period_replaces_the_rotation_schedule(root_node):
     assert "mutually exclusive" in str(await root_node.expect_error("update", "database/config/pg", **both))
 
 
-async def test_root_password_is_rotated_after_a_read_regardless_of_period_changes(root_node):
+async def test_root_password_is_rotated_after_a_read_even_if_rotation_period_is_changed(root_node):
     data = (await root_node.request("read", "database/root-creds/pg")).data
     await root_node.request("update", "database/config/pg", rotation_period="720h")
     await root_node.request("update", "database/config/pg", rotation_period=0)

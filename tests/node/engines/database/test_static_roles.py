@@ -300,7 +300,7 @@ async def test_unverifiable_password_is_stored_with_a_warning(node, run_sql, use
     assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
 
 
-async def test_a_user_at_its_connection_limit_is_verified(node, run_sql, user, postgres):
+async def test_rotation_succeeds_for_a_user_at_its_connection_limit(node, run_sql, user, postgres):
     with closing(psycopg2.connect(f"postgresql://app:first@{postgres.address}/app")):
         run_sql("ALTER ROLE app CONNECTION LIMIT 1")
         assert await node.request("update", "database/static-roles/app", **ROLE) is None

@@ -38,7 +38,7 @@ def read_key_id(response):
     return json.loads(base64.b64decode(response.data["private_key_data"]))["private_key_id"]
 
 
-async def test_a_roleset_issues_tokens_of_an_account_with_its_roles(node, gcp):
+async def test_roleset_issues_access_tokens_for_a_service_account_with_its_iam_roles(node, gcp):
     account = await write_roleset(node, gcp, "A.very_long-roleset-name" * 4, **TOKENS)
     assert account.email.startswith("vaulta-very-long-ro-")
     account = await write_roleset(node, gcp, **TOKENS)
@@ -54,7 +54,7 @@ async def test_a_roleset_issues_tokens_of_an_account_with_its_roles(node, gcp):
     assert "needs service_account_key" in await explain_rejection(node, "read", "gcp/roleset/web/key")
 
 
-async def test_only_new_bindings_or_a_rotation_replace_the_account(node, gcp, root_account):
+async def test_service_account_is_replaced_only_by_new_bindings_or_a_rotation(node, gcp, root_account):
     first = await write_roleset(node, gcp, **TOKENS)
     respelled = format_bindings({f"projects/{PROJECT}": ["roles/viewer"]})
     assert await write_roleset(node, gcp, bindings=respelled, token_scopes=f"{SCOPE}.read-only") is first
@@ -90,7 +90,7 @@ async def test_invalid_input_is_rejected_without_a_call(node, gcp, app):
     assert not gcp.requests
 
 
-async def test_a_rejected_binding_leaves_nothing_and_keeps_the_previous_account(node, gcp):
+async def test_rejected_binding_leaves_no_new_account_and_keeps_the_previous_one(node, gcp):
     account = await write_roleset(node, gcp, **TOKENS)
     before = copy.deepcopy(gcp.policies.bindings), dict(gcp.iam.accounts)
     for resource, role, cause in (
@@ -247,7 +247,7 @@ async def test_concurrent_changes_of_one_policy_lose_no_member(node, gcp):
     assert gcp.policies.bindings[PROJECT_POLICY] == []
 
 
-async def test_a_key_is_deleted_at_once_if_its_lease_cannot_be_stored(node, gcp, app, monkeypatch):
+async def test_key_is_deleted_immediately_if_its_lease_cannot_be_stored(node, gcp, app, monkeypatch):
     await node.request("update", "gcp/static-account/app", service_account_email=app.email, **KEYS)
     token, create_key = await node.token("root"), keys.create_key
 
@@ -272,7 +272,7 @@ async def test_write_waits_for_a_new_service_account(node, gcp, app, kind):
     assert "waited 80 s" in await explain_rejection(node, "update", f"gcp/{kind}/other", **mistyped)
 
 
-async def test_static_account_waits_at_most_80_seconds_in_all(node, gcp, app):
+async def test_static_account_creation_retries_for_at_most_80_seconds_in_total(node, gcp, app):
     gcp.lag_seconds, app.created_at, start = 60, node.time, node.time
     gcp.inject("POST .*/keys", status=404, times=1000)
     await explain_rejection(node, "update", "gcp/static-account/app", service_account_email=app.email, **TOKENS)
@@ -280,7 +280,7 @@ async def test_static_account_waits_at_most_80_seconds_in_all(node, gcp, app):
 
 
 @pytest.mark.parametrize(("status", "phrase"), [(403, "denied (or it may not exist)"), (400, "does not exist")])
-async def test_first_key_of_a_new_account_is_retried_whatever_the_status(node, gcp, status, phrase):
+async def test_first_key_of_a_new_account_is_retried_after_a_400_or_403(node, gcp, status, phrase):
     gcp.inject("POST .*/keys", response=build_error(status, phrase))
     assert len((await write_roleset(node, gcp, **TOKENS)).keys) == 1
 
@@ -304,7 +304,7 @@ async def test_sixth_update_of_a_dataset_waits_for_the_rate_limit(node, gcp):
     assert len(access) == 6
 
 
-async def test_exhausted_quota_is_reported_at_once_with_its_cause(node, gcp):
+async def test_exhausted_quota_is_reported_immediately_with_its_cause(node, gcp):
     await write_roleset(node, gcp, **TOKENS)
     message = "Maximum number of service accounts on project reached."
     fault = gcp.inject("POST .*/serviceAccounts$", response=build_error(429, message), times=9)
@@ -314,7 +314,7 @@ async def test_exhausted_quota_is_reported_at_once_with_its_cause(node, gcp):
     assert await node.request("read", "gcp/token/web"), "GCP does not count as unreachable"
 
 
-async def test_lasting_throttling_is_reported_with_the_message_of_gcp(node, gcp):
+async def test_persistent_throttling_is_reported_with_the_message_of_gcp(node, gcp):
     gcp.inject("POST .*/serviceAccounts$", response=build_error(429, "Quota 'Writes per minute' exceeded"), times=9)
     error = await node.expect_error("update", "gcp/roleset/web", project=PROJECT, bindings=VIEWER, **KEYS)
     assert "Writes per minute" in str(error)

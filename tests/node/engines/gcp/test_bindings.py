@@ -131,7 +131,7 @@ async def test_the_calls_for_every_resource_type_match_its_discovery_document():
 
 
 @pytest.mark.slow
-def test_the_table_of_resource_types_is_current():
+def test_generated_table_of_resource_types_is_up_to_date():
     assert TABLE.read_text() == build_table()
     assert HOSTS_TABLE.read_text() == build_hosts_table()
 

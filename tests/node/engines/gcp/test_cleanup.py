@@ -52,7 +52,7 @@ async def assert_nothing_is_left(node, gcp, record, foreign_accounts):
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-async def test_an_interruption_before_or_after_each_call_leaves_nothing(node, gcp, app, scenario):
+async def test_interruption_before_or_after_any_call_leaves_no_gcp_resources(node, gcp, app, scenario):
     record, fields, (operation, suffix, data) = SCENARIOS[scenario]
     foreign_accounts = set(gcp.iam.accounts)
     await node.request("update", "gcp/config", ttl="1m")
@@ -77,7 +77,7 @@ async def test_an_interruption_before_or_after_each_call_leaves_nothing(node, gc
     assert call > 0
 
 
-async def test_an_account_that_appears_late_is_still_deleted(node, gcp, root_account):
+async def test_service_account_that_becomes_visible_late_is_still_deleted(node, gcp, root_account):
     gcp.lag_seconds = 400
     gcp.inject("POST iam", is_after=True)
     await node.expect_error("update", "gcp/roleset/a", **ROLESET, **KEYS)
@@ -101,7 +101,7 @@ async def test_foreign_account_with_the_same_name_is_not_deleted(node, gcp, monk
     assert not get_engine(node).view.list_page("ledger/")
 
 
-async def test_an_account_that_replaced_ours_keeps_its_roles(node, gcp):
+async def test_foreign_account_recreated_under_the_same_email_keeps_its_iam_roles(node, gcp):
     await node.request("update", "gcp/roleset/a", **ROLESET, **KEYS)
     email = (await node.request("read", "gcp/roleset/a")).data["service_account_email"]
     gcp.iam.remove_account(gcp.iam.accounts[email])
@@ -113,7 +113,7 @@ async def test_an_account_that_replaced_ours_keeps_its_roles(node, gcp):
     assert gcp.policies.bindings[PROJECT_POLICY] == [{"role": "roles/viewer", "members": [foreign.member]}]
 
 
-async def test_only_the_lost_key_is_deleted_from_the_account_of_a_roleset(node, gcp):
+async def test_cleanup_deletes_only_the_key_whose_creation_response_was_lost(node, gcp):
     await node.request("update", "gcp/roleset/a", **ROLESET, **KEYS)
     account = gcp.iam.accounts[(await node.request("read", "gcp/roleset/a")).data["service_account_email"]]
     gcp.iam.add_key(account, node.time - 300)

@@ -156,7 +156,7 @@ async def test_the_lease_is_capped_to_the_lifetime_that_the_api_grants(node, clu
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_a_creation_that_is_interrupted_at_any_call_leaves_nothing(node, cluster, namespace, when):
+async def test_creation_interrupted_at_any_call_leaves_no_kubernetes_objects(node, cluster, namespace, when):
     for number in range(1, 8):  # three dry runs, three objects and the token
         with interrupt(number, when):
             error = await node.expect_error("update", "k8s/creds/app")
@@ -203,7 +203,7 @@ async def test_externally_deleted_or_replaced_object_does_not_fail_revocation(no
     assert list(list_objects(cluster, namespace)) == [f"serviceaccounts/{name}"]
 
 
-async def test_a_rejected_request_creates_nothing(node, cluster, namespace):
+async def test_rejected_request_creates_no_kubernetes_objects(node, cluster, namespace):
     await node.request("update", "k8s/roles/app", allowed_kubernetes_namespaces="*")
     for fields, message in (
         ({"kubernetes_namespace": namespace, "ttl": 599}, "less than 10 minutes"),
@@ -226,7 +226,7 @@ async def test_a_selector_allows_only_matching_namespaces(node, namespace):
         assert "does not match" in str(await node.expect_error("update", "k8s/creds/app", kubernetes_namespace=other))
 
 
-async def test_any_display_name_gives_a_valid_name(node):
+async def test_display_name_is_sanitized_to_a_valid_service_account_name(node):
     await mount_scripted(node, "s")
     await node.policy("user", 'path "k8s/creds/app" { capabilities = ["update"] }')
     caller = await log_in(node, "s", alias="a", display_name="É/../A@b", token={"policies": ["user"]})
@@ -256,7 +256,7 @@ async def test_revocation_with_wrong_settings_is_not_reported_as_complete(node, 
             assert isinstance(await node.expect_error("update", "sys/leases/revoke", **lease), SystemRejected)
 
 
-async def test_a_node_in_a_pod_needs_no_settings(node, cluster, config, tmp_path, monkeypatch):
+async def test_node_in_a_pod_uses_the_in_cluster_configuration(node, cluster, config, tmp_path, monkeypatch):
     await node.request("delete", "k8s/config")
     await node.request("update", "k8s/config")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
@@ -297,7 +297,7 @@ async def test_pod_token_is_sent_only_to_the_local_cluster(node, cluster, config
         assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
 
 
-async def test_a_tenant_needs_its_own_host_and_token(node, cluster, namespace, config, tmp_path, monkeypatch):
+async def test_tenant_cannot_use_the_in_cluster_host_and_token(node, cluster, namespace, config, tmp_path, monkeypatch):
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(cluster.port))
     (tmp_path / "token").write_text(config["service_account_jwt"])

@@ -21,7 +21,7 @@ RULE = {"verbs": ["*"], "nonResourceURLs": ["/metrics"]}
     ],
     ids=["json", "yaml", "untidy"],
 )
-def test_rules_are_json_or_yaml(text):
+def test_role_rules_are_parsed_from_json_or_yaml(text):
     assert parse_rules(text) == (RULE,)
 
 

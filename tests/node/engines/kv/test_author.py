@@ -72,7 +72,7 @@ class ReleasedSecret(msgspec.Struct, array_like=True):
     custom: dict[str, str] | None = None
 
 
-def test_a_record_that_an_earlier_release_rewrote_reports_no_wrong_author():
+def test_record_rewritten_by_an_earlier_release_loses_its_authors_instead_of_reporting_wrong_ones():
     secret, _ = record.add_version(Config(), SecretMetadata("id", NOW, NOW), NOW, Author("ann", "create"))
     released = msgspec.msgpack.decode(record.encode(secret), type=ReleasedSecret)
     secret, _ = record.add_version(
@@ -94,7 +94,7 @@ def test_authors_are_deduplicated_and_pruned_with_their_versions():
 
 
 @pytest.mark.integration
-def test_the_largest_record_fits_and_loses_only_its_oldest_authors():
+def test_largest_record_fits_the_value_limit_and_drops_only_its_oldest_authors():
     config = Config(max_versions=VERSIONS_MAX)
     custom = {f"{number:0128}": "x" * 512 for number in range(64)}
     old_versions = (record.SecretVersion(NOW, NOW, True, 1 << 30, 1 << 30),) * VERSIONS_MAX

@@ -91,7 +91,7 @@ async def test_exactly_one_concurrent_write_with_the_same_cas_succeeds(v2):
     assert (await v2.body("read", "metadata/a"))["current_version"] == 2
 
 
-async def test_a_second_transaction_sees_the_first_before_it_is_applied(v2):
+async def test_cas_check_sees_a_concurrent_write_that_is_not_applied_yet(v2):
     """The second write is evaluated while the first waits for its log entry."""
     first = asyncio.ensure_future(put(v2, "a", {"v": 1}, cas=0))
     await asyncio.sleep(0)
@@ -259,7 +259,7 @@ async def test_removed_version_is_not_exposed_by_subkeys_and_still_counts_for_ca
         await put(v2, "a", {"v": 2}, cas=0)
 
 
-async def test_patch_does_not_copy_a_version_whose_deletion_time_has_come(v2, clock):
+async def test_patch_does_not_copy_a_version_past_its_deletion_time(v2, clock):
     await v2.request("update", "config", {"delete_version_after": "10s"})
     await put(v2, "a", {"v": 1})
     clock.advance(10)

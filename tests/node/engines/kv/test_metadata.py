@@ -47,7 +47,7 @@ async def test_empty_metadata_write_creates_nothing(v2):
     assert await v2.request("read", "metadata/a") is None
 
 
-async def test_patch_merges_and_null_resets(v2):
+async def test_metadata_patch_merges_fields_and_null_resets_them(v2):
     with pytest.raises(NotFound):
         await v2.request("patch", "metadata/a", {"max_versions": 1})
     fields = {"max_versions": 4, "cas_required": True, "delete_version_after": "1h"}

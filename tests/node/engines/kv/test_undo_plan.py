@@ -31,17 +31,17 @@ def build_secret(*versions, current=0, **fields):
     ],
     ids=["written", "deleted", "destroyed", "undeleted", "restored", "gap of another version"],
 )
-def test_change_is_part_of_the_past_state_from_its_own_time_on(secret, versions_by_time):
+def test_past_state_includes_a_change_from_its_timestamp_onward(secret, versions_by_time):
     assert {time: find_past_state(secret, time, NOW).version for time in versions_by_time} == versions_by_time
 
 
-def test_history_counts_as_complete_only_after_the_last_pruned_gap():
+def test_past_state_before_the_last_pruned_gap_is_reported_as_incomplete():
     secret = build_secret(SecretVersion(10), gaps_known_from=30)
     assert find_past_state(secret, 29, NOW) == PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
     assert find_past_state(secret, 30, NOW) == PastState(1)
 
 
-def test_snapshot_replaces_a_destroyed_version_only_with_that_version_of_that_secret():
+def test_destroyed_version_is_restored_only_from_a_snapshot_with_the_same_secret_and_version():
     destroyed = SecretVersion(20, destroyed=True, destroyed_at=50)
     live = build_secret(SecretVersion(10), destroyed, SecretVersion(40))
     archived = build_secret(SecretVersion(10), SecretVersion(20))
@@ -54,7 +54,7 @@ def test_snapshot_replaces_a_destroyed_version_only_with_that_version_of_that_se
 @pytest.mark.parametrize(
     ("first_live_version", "archive_time", "problem"), [(2, 15, None), (3, 24, UndoProblem.TRIMMED), (3, 25, None)]
 )
-def test_earlier_snapshot_replaces_a_trimmed_version_only_if_no_version_lies_between(
+def test_trimmed_version_is_restored_from_an_earlier_snapshot_only_if_no_version_lies_between(
     first_live_version, archive_time, problem
 ):
     live = build_secret(SecretVersion(40), current=first_live_version)

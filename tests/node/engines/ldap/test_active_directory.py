@@ -103,7 +103,7 @@ async def test_bindpass_written_after_a_reset_is_used_once_the_rotated_password_
     assert len(domain.failed_logins) == 1
 
 
-async def test_a_replica_that_rejects_the_rotated_password_does_not_discard_it(node, tree, domain):
+async def test_rotated_password_is_kept_when_a_lagging_replica_rejects_it(node, tree, domain):
     await node.request("update", "ldap/rotate-root")
     await node.request("update", "ldap/config", **tree.config)
     rotated = domain.passwords[tree.dn("vault")].pop()
@@ -113,7 +113,7 @@ async def test_a_replica_that_rejects_the_rotated_password_does_not_discard_it(n
     await node.request("update", "ldap/rotate-role/app")
 
 
-async def test_a_new_server_needs_the_rotated_password_to_be_rejected_and_never_receives_it(node, tree, domain):
+async def test_url_change_requires_that_the_rotated_password_no_longer_works_and_never_sends_it(node, tree, domain):
     await node.request("update", "ldap/rotate-root")
     await node.request("update", "ldap/config", **tree.config)
     assert "still works" in str(
@@ -128,7 +128,9 @@ async def test_a_new_server_needs_the_rotated_password_to_be_rejected_and_never_
 
 
 @pytest.mark.parametrize("is_swapped", [False, True])
-async def test_a_rotated_password_survives_later_writes_after_binddn_changed_its_form(node, tree, domain, is_swapped):
+async def test_rotated_password_survives_config_writes_after_binddn_is_rewritten_in_another_form(
+    node, tree, domain, is_swapped
+):
     await node.request("update", "ldap/rotate-root")
     config = tree.config | {"binddn": "vault@corp.test"}
     await node.request("update", "ldap/config", **config)
@@ -145,7 +147,7 @@ async def test_a_rotated_password_survives_later_writes_after_binddn_changed_its
     await node.request("update", "ldap/rotate-root")
 
 
-async def test_a_new_server_is_accepted_with_a_written_password_that_replaced_the_rotated_one(node, tree, domain):
+async def test_url_change_is_accepted_with_a_bindpass_that_replaced_the_rotated_password(node, tree, domain):
     await node.request("update", "ldap/rotate-root")
     domain.reset("vault", "Reset")
     await node.request("update", "ldap/config", bindpass="Reset")
@@ -155,7 +157,7 @@ async def test_a_new_server_is_accepted_with_a_written_password_that_replaced_th
     assert (await node.request("read", "ldap/config")).data["url"] == tree.slapd.url
 
 
-async def test_an_interrupted_root_rotation_keeps_a_password_that_a_replica_lacks(node, domain):
+async def test_interrupted_root_rotation_keeps_a_password_that_has_not_replicated_yet(node, domain):
     with interrupt("replace", 1, "after"):
         await node.expect_error("update", "ldap/rotate-root")
     passwords = domain.passwords[domain.tree.dn("vault")]
@@ -246,7 +248,9 @@ async def test_a_name_in_another_domain_does_not_select_a_local_account(node, na
     assert "no entry that binds as" in str(await node.expect_error("update", "ldap/static-role/vault", **role))
 
 
-async def test_the_auth_method_rotates_by_principal_name_and_keeps_an_interrupted_password(node, tree, domain):
+async def test_auth_method_rotates_by_principal_name_and_keeps_the_password_of_an_interrupted_rotation(
+    node, tree, domain
+):
     await node.request("update", "sys/auth/ldap", type="ldap")
     await node.request("update", "auth/ldap/config", **tree.config | {"binddn": "vault@corp.test", "schema": "ad"})
     with interrupt("replace", 1, "after"):

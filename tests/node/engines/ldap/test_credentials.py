@@ -47,7 +47,7 @@ async def test_account_is_created_with_its_groups_and_deleted_when_the_lease_exp
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("method", ["add", "modify"])
-async def test_an_interrupted_creation_leaves_nothing(node, tree, method, when):
+async def test_interrupted_creation_leaves_no_ldap_entry(node, tree, method, when):
     before = await tree.read_entries()
     with interrupt(method, 1, when):
         assert isinstance(await node.expect_error("read", "ldap/creds/app"), SystemUnreachable)
@@ -73,7 +73,7 @@ async def test_an_interrupted_revocation_is_completed(node, tree, method, when):
 
 
 @pytest.mark.parametrize("has_rollback", [False, True])
-async def test_a_rejected_record_is_rolled_back(node, tree, has_rollback):
+async def test_creation_is_rolled_back_if_an_ldif_record_is_rejected(node, tree, has_rollback):
     rollback = f"dn: {tree.dn('desk1')}\nchangetype: delete\n\n{tree.role['deletion_ldif']}" if has_rollback else ""
     outside = "\ndn: cn=ops,ou=groups,dc=example,dc=org\nchangetype: modify\nadd: member\nmember: cn=x\n"
     await node.request(
@@ -122,7 +122,7 @@ async def test_account_with_a_reused_name_is_not_deleted_by_an_earlier_lease(nod
     assert await tree.accepts("fixed", winner.data["password"])
 
 
-async def test_revocation_cleans_up_after_manual_changes(node, tree):
+async def test_revocation_restores_the_directory_despite_manual_changes(node, tree):
     group = f"dn: {tree.dn('team')}\nchangetype: modify\n%s: ou\nou: a\nou: {{{{.Username}}}}\n\n"
     await node.request(
         "update",
@@ -168,7 +168,7 @@ async def test_a_display_name_cannot_change_the_ldif(node, tree):
     assert not entry.texts("description")
 
 
-async def test_an_active_directory_template_in_base64_encodes_any_password(node, tree):
+async def test_base64_template_for_active_directory_encodes_any_password_as_unicodepwd(node, tree):
     await node.request(
         "update", "sys/policies/password/odd", policy='length=40\nrule "charset" { charset = "é\\"\\\\ a" }'
     )

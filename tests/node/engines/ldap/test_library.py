@@ -103,7 +103,7 @@ async def test_an_interrupted_check_in_is_completed_before_the_next_check_out(no
     assert [await tree.accepts("desk1", loan.data["password"]) for loan in (old, new)] == [False, True]
 
 
-async def test_an_account_whose_first_password_is_rejected_is_retried(node, tree, monkeypatch):
+async def test_library_account_is_retried_if_its_first_password_is_rejected(node, tree, monkeypatch):
     async def reject(_connection, _dn, password):
         raise DirectoryErrorResult(19, f"{password} is too simple")
 

@@ -42,7 +42,7 @@ async def test_password_is_rotated_on_creation_on_schedule_and_on_demand(node, t
     assert await tree.accepts("app", third["password"])
 
 
-async def test_a_rotation_that_misses_its_window_waits(node):
+async def test_rotation_that_misses_its_window_waits_for_the_next_one(node):
     await write_role(node, rotation_period=None, rotation_schedule="0 3 * * *", rotation_window="1h")
     first = await read_credentials(node)
     await advance(node, first["ttl"] + 3601)
@@ -119,7 +119,7 @@ async def test_active_directory_gets_a_quoted_utf16_password(node, tree):
 
 
 @pytest.mark.parametrize(("kind", "attribute"), [("password", "racfPassword"), ("phrase", "racfPassPhrase")])
-async def test_racf_gets_a_password_that_has_not_expired(node, tree, kind, attribute):
+async def test_racf_password_is_set_with_the_noexpired_attribute(node, tree, kind, attribute):
     await tree.add_account("host", racfid="HOST")
     await node.request("update", "ldap/config", schema="racf", userattr="", credential_type=kind, length=8)
     await write_role(node, username="HOST")
@@ -127,7 +127,7 @@ async def test_racf_gets_a_password_that_has_not_expired(node, tree, kind, attri
     assert (entry.texts(attribute), entry.texts("racfAttributes"), len(password)) == ([password], ["noexpired"], 8)
 
 
-async def test_a_directory_without_password_modify_gets_a_plain_modification(node, tree, monkeypatch):
+async def test_rotation_falls_back_to_modify_if_the_password_modify_operation_is_unsupported(node, tree, monkeypatch):
     async def reject(*_arguments):
         raise DirectoryErrorResult(2)
 
@@ -170,7 +170,7 @@ async def test_root_password_is_rotated_periodically_unless_that_is_disabled(nod
     await write_role(node)
 
 
-async def test_a_rotated_root_password_is_replaced_only_by_one_that_works(node, tree):
+async def test_rotated_root_password_is_replaced_only_by_a_bindpass_that_works(node, tree):
     await node.request("update", "ldap/rotate-root")
     assert "rotated password stays" in (await node.request("update", "ldap/config", **tree.config)).warnings[0]
     await write_role(node)

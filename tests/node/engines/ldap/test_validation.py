@@ -53,7 +53,7 @@ async def test_openldap_alias_remains_the_mount_type(unconfigured):
     assert (await unconfigured.request("read", "sys/mounts/ldap")).data["type"] == "openldap"
 
 
-async def test_a_setting_of_the_auth_method_gets_a_warning(unconfigured):
+async def test_config_field_that_only_the_auth_method_uses_gets_a_warning(unconfigured):
     assert "groupdn" in (await unconfigured.request("update", "ldap/config", **CONFIG, groupdn="ou=groups")).warnings[0]
 
 

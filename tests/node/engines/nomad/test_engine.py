@@ -26,7 +26,7 @@ def fake():
 
 
 class TestFakeNomad(NomadSuite):
-    async def test_bootstrap_token_is_kept_for_its_address_only(self, node, fake):
+    async def test_bootstrap_token_is_not_reused_when_the_address_changes(self, node, fake):
         for _ in range(2):
             await configure(node, address=fake.address)
         error = await node.expect_error("update", "nomad/config/access", "root", {"address": f"{fake.address}/other"})

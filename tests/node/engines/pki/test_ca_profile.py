@@ -135,7 +135,7 @@ async def test_skid_sets_the_key_identifier_and_cross_signing_keeps_it(ca_mount)
 
 
 @pytest.mark.integration
-async def test_a_root_gets_its_key_usage_and_pss(pki):
+async def test_root_is_generated_with_the_requested_key_usage_and_pss(pki):
     fields = {"common_name": "my_root", "use_pss": True, "key_usage": ["DigitalSignature", "Typo"]}
     response = await pki.request("update", "root/generate/internal", fields)
     root = load_issued(response)

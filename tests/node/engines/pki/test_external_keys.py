@@ -141,13 +141,13 @@ async def test_key_is_described_and_reused_without_its_private_part(ca):
     assert x509.load_pem_x509_csr(csr["csr"].encode()).is_signature_valid
 
 
-async def test_key_follows_a_new_reference_with_the_same_public_key(ca, hsm):
+async def test_external_key_can_move_to_a_new_reference_with_the_same_public_key(ca, hsm):
     moved = await hsm.register(ca.node, "moved", hsm.keys.pop("ca"), ["pki"], config="next")
     await ca.write("keys/generate/kms", external_key_ref=moved)
     await ca.issue()
 
 
-async def test_key_is_not_both_external_and_stored(ca, hsm):
+async def test_key_cannot_be_both_external_and_stored_locally(ca, hsm):
     with pytest.raises(BadRequest, match="already has this key as an external key"):
         await ca.write("keys/import", pem_bundle=encode_key_pem(hsm.keys["ca"], ""))
     key = generate_key()
@@ -289,7 +289,7 @@ async def test_issuer_revoked_while_the_hsm_signs_issues_nothing(ca, hsm, path):
         await task
 
 
-async def test_crl_is_not_stored_if_the_issuer_loses_the_usage_while_the_hsm_signs(ca, hsm):
+async def test_crl_is_not_stored_if_crl_signing_usage_is_removed_while_the_hsm_signs(ca, hsm):
     before = await ca.read_crl()
     (task,) = await start_blocked(hsm, ca.node.request("read", "pki/crl/rotate"))
     await ca.write("issuer/default", usage="issuing-certificates")

@@ -83,7 +83,7 @@ async def test_csr_with_a_wrong_signature_is_rejected(ca_mount, fault):
         await ca_mount.request("update", "sign-verbatim", {"csr": encode_pem("CERTIFICATE REQUEST", forged)})
 
 
-async def test_role_is_checked_for_its_size_and_key_usage(ca_mount):
+async def test_role_rejects_invalid_key_bits_and_warns_about_key_usage(ca_mount):
     with pytest.raises(BadRequest, match="unsupported bit length for ML-DSA key: 2048"):
         await ca_mount.request("update", "roles/r", {**ROLE, "key_bits": 2048})
     assert (await ca_mount.request("update", "roles/r", ROLE)).warnings == []

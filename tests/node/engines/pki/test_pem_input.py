@@ -32,7 +32,7 @@ async def error_for(ca_mount):
 
 
 @pytest.mark.parametrize(("path", "field"), ALL_FIELDS)
-async def test_a_file_name_is_recognized(error_for, path, field):
+async def test_file_name_in_place_of_pem_gets_a_hint(error_for, path, field):
     for name in ("app.csr", "/etc/ssl/request", "/long" * 20 + ".pem"):
         assert f"with the CLI as {field}=@FILE" in await error_for(path, field, name)
 

@@ -34,7 +34,7 @@ async def find_signer(ssh, role):
     return issuer["issuer_name"]
 
 
-async def test_role_signs_with_the_issuer_that_its_reference_resolves_to_now(ssh):
+async def test_role_signs_with_the_issuer_that_its_reference_currently_resolves_to(ssh):
     old, _ = await add_issuer(ssh, "old"), await add_issuer(ssh, "new")
     references = {"default": "", "by-id": old["issuer_id"], "by-name": "new"}
     for role, reference in references.items():
@@ -46,7 +46,7 @@ async def test_role_signs_with_the_issuer_that_its_reference_resolves_to_now(ssh
 
 
 @pytest.mark.parametrize(("operation", "fields"), [("delete", {}), ("update", {"issuer_name": "other"})])
-async def test_role_whose_issuer_is_gone_does_not_sign_with_the_default(ssh, operation, fields):
+async def test_role_whose_issuer_is_deleted_does_not_sign_with_the_default(ssh, operation, fields):
     await add_issuer(ssh, "production")
     await add_issuer(ssh, "test")
     await ssh.request("update", "roles/r", {**ROLE, "issuer_ref": "test"})
@@ -69,7 +69,7 @@ async def test_deleting_the_default_issuer_erases_its_key_and_promotes_no_other(
     assert sorted(names) == ["first", "third"]
 
 
-async def test_config_ca_never_replaces_the_default_and_selects_a_known_key(ssh):
+async def test_config_ca_never_replaces_the_default_issuer_and_reuses_an_existing_issuer_with_the_same_key(ssh):
     pair = create_key_pair()
     await add_issuer(ssh, "first")
     known = await add_issuer(ssh, "known", **pair)
@@ -82,7 +82,7 @@ async def test_config_ca_never_replaces_the_default_and_selects_a_known_key(ssh)
 
 
 @pytest.mark.parametrize("path", ["config/ca", "issuers/import/same"])
-async def test_only_one_of_two_concurrent_writes_succeeds(ssh, path):
+async def test_only_one_of_two_concurrent_issuer_creations_succeeds(ssh, path):
     writes = (ssh.request("update", path, GENERATED) for _ in range(2))
     results = await asyncio.gather(*writes, return_exceptions=True)
     assert sum(isinstance(result, BadRequest) for result in results) == 1
@@ -118,7 +118,7 @@ async def test_only_the_checked_line_of_an_imported_public_key_is_published(ssh)
     assert (await ssh.request("read", "issuer/a/public_key")).raw.body.decode() == line
 
 
-async def test_nothing_that_an_older_node_would_ignore_is_stored_during_an_upgrade(ssh, monkeypatch):
+async def test_issuer_features_are_rejected_while_an_older_node_is_in_the_cluster(ssh, monkeypatch):
     monkeypatch.setattr(ssh.store.barrier, "is_format_readable", lambda number: number < 4)
     await ssh.request("update", "config/ca", GENERATED)
     await ssh.request("update", "roles/r", {**ROLE, "issuer_ref": "default"})

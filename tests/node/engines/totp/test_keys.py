@@ -25,7 +25,7 @@ async def test_generated_url_yields_codes_that_the_key_accepts(totp):
     assert await totp.body("update", "code/ann", {"code": code}) == {"valid": True}
 
 
-async def test_fields_supply_the_values_that_the_url_omits(totp):
+async def test_request_fields_supply_the_settings_that_the_otpauth_url_omits(totp):
     url = f"otpauth://totp/ann?secret={SECRET}&digits=8"
     await totp.request("update", "keys/k", {"url": url, "issuer": "My Co", "account_name": "bob", "period": "1m"})
     expected = {"issuer": "My Co", "account_name": "ann", "period": 60, "algorithm": "SHA1", "digits": 8}

@@ -225,7 +225,7 @@ async def test_concurrent_upserts_share_one_key(transit):
 # --- batches
 
 
-async def test_null_means_absent_in_a_batch(transit):
+async def test_null_field_in_a_batch_item_counts_as_omitted(transit):
     """Clients in typed languages send every field."""
     await transit.body("update", "keys/k", {})
     sent = {"plaintext": "aGk=", "key_version": None, "context": None, "reference": None}

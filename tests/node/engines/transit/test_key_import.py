@@ -253,7 +253,7 @@ async def test_public_only_key_encrypts_and_accepts_its_private_key_later(transi
 
 
 @pytest.mark.integration
-async def test_import_version_completes_a_matching_public_only_version(transit, wrap):
+async def test_import_version_adds_the_private_key_to_a_matching_public_only_version(transit, wrap):
     """Without `version`, the private key completes the latest version if that version lacks it."""
     await transit.request("update", "keys/k/import", {"type": "rsa-2048", "public_key": to_public_pem(RSA)})
     text = await transit.encrypt(b"hi")

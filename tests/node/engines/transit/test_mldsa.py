@@ -31,7 +31,7 @@ async def test_signature_verifies_with_the_raw_public_key_and_the_exported_seed(
     assert PRIVATE_KEY_CLASSES[number].from_seed_bytes(seed).public_key().public_bytes_raw() == raw
 
 
-async def test_signature_of_mu_is_a_signature_of_the_message(transit):
+async def test_signature_of_an_external_mu_verifies_against_the_message(transit):
     raw = base64.b64decode((await transit.key(type="mldsa-44"))["keys"]["1"]["public_key"])
     mu = hashlib.shake_256(hashlib.shake_256(raw).digest(64) + b"\0\0message").digest(64)
     signed = await transit.post("sign/k/mldsa-mu", input=b64(mu), prehashed=True)

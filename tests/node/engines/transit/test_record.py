@@ -13,7 +13,7 @@ KEY = record.TransitKey(id="k", type="aes256-gcm96", created=(1, 2, 3, 4, 5))
     "select", [record.select_encryption_version, record.select_signing_version, record.select_hmac_version]
 )
 @pytest.mark.parametrize("minimum", ["min_encryption", "min_decryption"])
-def test_only_versions_from_either_minimum_to_the_latest_are_selected(select, minimum):
+def test_key_version_below_either_minimum_or_above_the_latest_is_rejected(select, minimum):
     key = replace(KEY, **{minimum: 3})
     assert [select(key, number) for number in (0, 3, 5)] == [5, 3, 5]
     for number in (-1, 2, 6):

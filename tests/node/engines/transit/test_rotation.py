@@ -116,7 +116,7 @@ async def test_stale_index_entries_are_removed(transit, clock):
 
 
 @pytest.mark.integration
-async def test_every_type_rotates(transit, clock):
+async def test_auto_rotation_works_for_signing_and_hmac_keys(transit, clock):
     for kind in ("ed25519", "ecdsa-p256", "rsa-2048"):
         await transit.key(kind, type=kind, auto_rotate_period=HOUR)
     await transit.key("hmac", type="hmac", key_size=48, auto_rotate_period=HOUR)

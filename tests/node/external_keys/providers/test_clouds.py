@@ -103,7 +103,7 @@ class TestAzure(ExternalKeySuite):
         return AzureDriver(azure)
 
     @pytest.mark.parametrize("fields", [{"resource": "example.com"}, {"vault_name": "example.com/"}])
-    async def test_access_token_goes_only_to_azure(self, node, hsm, fields):
+    async def test_config_that_would_send_the_access_token_outside_azure_is_rejected(self, node, hsm, fields):
         assert f"{next(iter(fields))} must be" in str(
             await node.expect_error("update", CONFIG, "root", hsm.config | fields)
         )
@@ -116,7 +116,7 @@ class TestGCP(ExternalKeySuite):
     def hsm(self, gcp):
         return GCPDriver(gcp)
 
-    async def test_signature_with_the_keys_other_padding_is_not_returned(self, node, hsm):
+    async def test_signature_with_another_padding_than_requested_is_rejected(self, node, hsm):
         keys = await register(node, hsm, "rsa-pss")
         with pytest.raises(UpstreamFailed, match="another hash or padding"):
             await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])

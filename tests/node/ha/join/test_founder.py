@@ -25,7 +25,7 @@ def decide_twice(election, survey, storage=EMPTY):
     return election.decide(storage, survey)
 
 
-def test_lowest_id_claims_after_one_survey_and_is_founder_after_the_second():
+def test_node_with_the_lowest_id_becomes_founder_after_two_surveys_of_its_peers():
     election = create_election()
     assert election.decide(EMPTY, build_survey()) == Decision()
     assert election.build_report(EMPTY) == build_report("a", state=CLAIMED)
@@ -48,7 +48,7 @@ def test_node_without_retry_join_is_founder():
         (build_report("b"), "lead to the same node"),
     ],
 )
-def test_claim_is_withdrawn_unless_every_node_is_known_to_be_empty(report, reason):
+def test_founder_claim_is_withdrawn_unless_every_node_is_known_to_be_uninitialized(report, reason):
     election = create_election()
     election.decide(EMPTY, build_survey())
     decision = election.decide(EMPTY, build_survey(c=report))
@@ -57,7 +57,7 @@ def test_claim_is_withdrawn_unless_every_node_is_known_to_be_empty(report, reaso
     assert election.build_report(EMPTY).state is EMPTY
 
 
-def test_restart_of_a_node_between_the_surveys_needs_another_survey():
+def test_peer_restart_between_two_surveys_requires_another_survey():
     election = create_election()
     election.decide(EMPTY, build_survey())
     restarted = build_survey(c=build_report("c", incarnation="c2"))
@@ -69,7 +69,7 @@ def test_node_that_has_started_to_join_is_never_founder():
     assert "started to join" in decide_twice(create_election(), build_survey(), MEMBER).reason
 
 
-def test_higher_id_waits_unless_its_own_log_has_entries():
+def test_node_with_a_higher_id_is_not_founder_unless_its_own_log_has_entries():
     assert "node a has the lowest ID" in decide_twice(create_election("b"), build_survey()).reason
     assert decide_twice(create_election("b"), build_survey(), CLAIMED).is_founder
 
@@ -80,6 +80,6 @@ def test_non_voter_is_not_founder():
 
 
 @pytest.mark.parametrize("report", [build_report("a", peers=("a",)), build_report("b", peers=("a", "b"))])
-def test_single_address_may_be_a_load_balancer_and_blocks_the_election(report):
+def test_single_join_address_blocks_the_election_because_it_may_be_a_load_balancer(report):
     address = f"http://{report.node_id}"
     assert "may be a load balancer" in decide_twice(create_election(), {address: report}).reason

@@ -63,7 +63,7 @@ async def read_status(node, name="daily"):
 # Scheduling
 
 
-def test_next_start_follows_the_interval_or_the_retry_delay():
+def test_next_snapshot_is_due_after_the_interval_or_the_retry_delay():
     schedule = SnapshotSchedule(interval=3600)
     assert compute_next_start(schedule, ScheduleStatus(), 1000.0) == 1000.0
     assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started=500.0), 1000.0) == 4100.0

@@ -103,7 +103,7 @@ async def test_cancelled_request_terminates_the_process(node, processes):
     assert processes[0].returncode is not None
 
 
-async def test_the_path_needs_a_policy_and_a_body(node, processes):
+async def test_verify_endpoint_requires_a_policy_and_a_body(node, processes):
     token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
     assert isinstance(await node.expect_error("update", VERIFY, upload=Body(b"x"), token=token), PolicyDenied)
     assert isinstance(await node.expect_error("update", VERIFY), BadRequest)

@@ -121,7 +121,9 @@ def test_unparsable_certificate_does_not_count_as_cheap_to_verify():
         assert not client_certificates.has_cheap_public_key(der)
 
 
-async def test_without_access_to_openssl_only_certificates_of_configured_cas_are_received(tls, tmp_path, monkeypatch):
+async def test_only_certificates_of_configured_cas_are_received_if_the_openssl_library_is_inaccessible(
+    tls, tmp_path, monkeypatch
+):
     monkeypatch.setattr(client_certificates, "_library", None)
     for client_ca, is_received in ((None, False), (tmp_path / "ca.pem", True)):
         async with edge(tls=replace(tls, client_ca=client_ca)) as node:

@@ -74,7 +74,7 @@ async def test_body_that_looks_like_a_request_is_not_parsed_as_one(body):
         assert await client.is_alive()
 
 
-async def test_a_body_reaches_the_core_untouched():
+async def test_chunked_body_is_passed_to_the_core_unchanged():
     body = b'{"a": "LIST /v1/x HTTP/1.1"}  '
     async with edge() as node:
         client = await node.connect()
@@ -291,7 +291,7 @@ async def test_cancelled_error_raised_by_the_core_is_an_internal_error():
         assert (response.status, response.errors) == (500, ["internal error"])
 
 
-async def test_requests_run_in_a_task():
+async def test_handler_runs_inside_an_asyncio_task():
     """Engines use `asyncio.timeout` and `TaskGroup`, which need a current task before the first `await`."""
 
     async def handle(_request):
@@ -472,7 +472,7 @@ async def test_a_body_counts_against_the_budget_until_its_request_is_handled_and
 
 
 @pytest.mark.parametrize(("method", "name"), [("GET", "read_snapshot_id"), ("POST", "recover_snapshot_id")])
-async def test_a_request_for_a_loaded_snapshot_never_reaches_live_data(method, name):
+async def test_request_with_a_snapshot_id_parameter_is_rejected(method, name):
     async with edge() as node:
         client = await node.connect()
         reply = await client.request(message(method, f"/v1/kv/a?{name}=1"))

@@ -75,7 +75,7 @@ async def test_concurrent_requests_cannot_share_a_passcode(ann):
     assert results.count({"k": "v"}) == 1
 
 
-async def test_all_methods_are_needed_and_an_incomplete_header_uses_no_passcode(node, ann):
+async def test_all_mfa_methods_are_required_and_an_incomplete_header_consumes_no_passcode(node, ann):
     await node.policy("guarded", guard("phone", ann.ids["phone"]) + guard(ann.ids["key"]))
     with pytest.raises(PermissionDenied, match="send key:PASSCODE"):
         await ann.read(ann.build_headers("phone"))
@@ -88,7 +88,7 @@ async def test_write_without_a_passcode_changes_nothing(node, ann):
     assert response.data["version"] == 2
 
 
-async def test_passcode_grants_no_missing_capability_and_is_not_used_by_the_denial(node, ann):
+async def test_passcode_grants_no_missing_capability_and_is_not_consumed_by_the_denial(node, ann):
     assert isinstance(
         await node.expect_error("delete", PATH, ann.token, headers=ann.build_headers("phone")), PermissionDenied
     )
@@ -131,7 +131,9 @@ async def test_create_does_not_overwrite_a_secret_that_is_written_during_the_val
 
 
 @pytest.mark.parametrize("operation", ["update", "delete"])
-async def test_lost_response_is_not_rebuilt_from_the_write_of_the_passcode_alone(node, ann, operation):
+async def test_request_is_not_treated_as_applied_if_only_its_passcode_was_stored_before_a_failover(
+    node, ann, operation
+):
     await node.policy("guarded", guard("phone").replace('"read"', '"delete"'))
     request = Request(Operation(operation), PATH, {"data": {"k": "new"}}, id="r", token=ann.token)
     request.written = (f"mfa/tries/{ann.ids['phone']}/{ann.entity_id}",)
@@ -147,7 +149,7 @@ async def guard_with_control_group(node, ann, *methods):
     await node.request("update", "identity/group/name/ops", member_entity_ids=[ann.entity_id])
 
 
-async def test_request_with_a_control_group_passes_mfa_before_it_waits_and_not_again(node, ann):
+async def test_request_with_a_control_group_needs_mfa_when_it_is_sent_and_not_at_unwrap(node, ann):
     await guard_with_control_group(node, ann, "phone")
     assert "requires MFA" in str(await node.expect_error("read", PATH, ann.token))
     info = (await node.request("read", PATH, ann.token, headers=ann.build_headers("phone"))).wrap_info
@@ -155,7 +157,7 @@ async def test_request_with_a_control_group_passes_mfa_before_it_waits_and_not_a
     assert b'{"k":"v"}' in (await node.request("update", "sys/wrapping/unwrap", info.token)).raw.body
 
 
-async def test_approved_request_does_not_pass_a_method_that_was_added_since_it_was_sent(node, ann):
+async def test_approved_request_is_denied_if_an_mfa_method_was_added_since_it_was_sent(node, ann):
     await guard_with_control_group(node, ann, "phone")
     info = (await node.request("read", PATH, ann.token, headers=ann.build_headers("phone"))).wrap_info
     await node.request("update", "sys/control-group/authorize", ann.token, accessor=info.accessor)
@@ -164,7 +166,7 @@ async def test_approved_request_does_not_pass_a_method_that_was_added_since_it_w
         await node.request("update", "sys/wrapping/unwrap", info.token)
 
 
-async def test_copy_does_not_read_a_guarded_secret(node, ann):
+async def test_copy_of_a_secret_that_requires_mfa_is_denied(node, ann):
     fields = {"from": "secret/x", "to": "secret/y", "copy": True}
     broad = rule("secret/*", "create", "read", "update", "list") + rule("sys/move", "update")
     await node.policy("guarded", broad + guard("phone"))
@@ -174,7 +176,7 @@ async def test_copy_does_not_read_a_guarded_secret(node, ann):
 
 
 @pytest.mark.parametrize("home", ["", "team/"])
-async def test_request_in_a_namespace_uses_the_methods_of_the_tokens_home(node, home):
+async def test_request_in_a_namespace_uses_the_mfa_methods_of_the_token_namespace(node, home):
     await node.request("update", "sys/namespaces/team")
     await node.request("update", "team/sys/mounts/secret", type="kv", options={"version": "2"})
     await node.request("update", f"team/{PATH}", data={"k": "team"})

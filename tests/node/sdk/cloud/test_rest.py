@@ -86,7 +86,7 @@ async def test_throttling_backs_off_and_is_finally_reported(cloud, client):
     assert cloud.clock.sleeps == [1, 2, 4]
 
 
-async def test_a_delay_that_outlasts_the_request_fails_at_once(cloud, client):
+async def test_retry_after_beyond_the_request_deadline_fails_immediately(cloud, client):
     cloud.inject(status=429, headers={"Retry-After": "150"})
     with pytest.raises(CloudThrottled, match="retry in 150 s"):
         await create(client)
@@ -119,7 +119,7 @@ async def test_request_that_the_https_proxy_rejects_is_reported_as_unreachable(c
 
 
 @pytest.mark.parametrize(("lag", "is_found"), [(60, True), (81, False)])
-async def test_a_new_object_is_awaited_for_80_seconds(cloud, client, lag, is_found):
+async def test_read_of_a_new_object_is_retried_for_up_to_80_seconds(cloud, client, lag, is_found):
     cloud.lag_seconds = lag
     await create(client)
     waiting = client.retry_until_consistent(lambda: read(client), is_pending=lambda error: error.status == 404)
@@ -128,7 +128,7 @@ async def test_a_new_object_is_awaited_for_80_seconds(cloud, client, lag, is_fou
     assert min(lag, 80) <= sum(cloud.clock.sleeps) <= 80
 
 
-async def test_all_three_kinds_of_paging_are_followed(cloud, client):
+async def test_pagination_follows_page_tokens_and_both_forms_of_next_link(cloud, client):
     cloud.pages = {
         "/list?$filter=a%20b": {"value": [{"n": 1}], "nextPageToken": "x y"},
         "/list?$filter=a%20b&pageToken=x%20y": {"nextLink": f"{API}:443/third"},

@@ -45,7 +45,7 @@ def test_eddsa_and_ed25519_are_equivalent_algorithm_names():
         assert token.verify_claims([load_public(ED)], ["ES256"]) is None
 
 
-def test_a_public_key_is_no_hmac_secret():
+def test_token_signed_with_the_public_key_as_hmac_secret_does_not_verify():
     """Algorithm confusion: the token is an HMAC keyed with the public key."""
     message = ".".join(encode_base64url(json.dumps(part).encode()) for part in ({"alg": "HS256"}, CLAIMS))
     for secret in (RSA.as_pem(private=False), RSA.as_der(private=False)):

@@ -41,7 +41,7 @@ def test_indefinite_and_oversized_lengths_are_rejected(data):
         find_span(data)
 
 
-def test_incomplete_header_has_no_span():
+def test_find_span_returns_none_for_an_incomplete_header():
     encoded = encode_element(OCTETS, b"x" * 70_000)
     assert [find_span(encoded[:length]) for length in range(5)] == [None] * 5
     assert find_span(encoded[:5]) == (5, 70_005)

@@ -82,12 +82,12 @@ def test_template_escapes_its_values_and_rejects_unknown_fields():
             fill(wrong, values)
 
 
-def test_a_template_may_branch_as_in_vault():
+def test_filter_template_supports_conditionals_as_in_vault():
     template = '{{ if eq .Username "root" }}(uid=0){{ else }}(cn= {{- printf "%s*" .Username }}){{ end }}'
     assert [fill(template, {"Username": name}) for name in ("root", "a)%s")] == ["(uid=0)", "(cn=a\\29\\25s*)"]
 
 
-def test_filters_that_go_rejects_still_work_if_a_release_accepted_them():
+def test_filter_templates_of_earlier_releases_still_work_even_if_go_rejects_them():
     assert fill("(|(a={{Username}})(b={{-.Username-}})(c={{))", {"Username": "*"}) == "(|(a=\\2a)(b=\\2a)(c={{))"
 
 

@@ -23,7 +23,7 @@ from strongroom_node.sdk.parsing.globs import GlobIndex, matches_any
         ("TEAM", "team", False),
     ],
 )
-def test_only_the_star_is_special(name, glob, matches):
+def test_glob_treats_only_the_asterisk_as_special(name, glob, matches):
     assert matches_any(name, [glob]) is matches
 
 

@@ -30,7 +30,7 @@ def test_timestamp_round_trips_through_datetime(value):
     assert (parsed - datetime(1970, 1, 1, tzinfo=UTC)) // datetime.resolution == value
 
 
-def test_seconds_become_microseconds():
+def test_micros_converts_seconds_to_microseconds():
     assert micros(1.5) == 1_500_000
     assert micros(1_700_000_000.000001) == 1_700_000_000_000_001
     assert micros(-1) == -1_000_000

@@ -38,7 +38,7 @@ async def engine():
     await store.close()
 
 
-async def test_step_is_rejected_if_another_step_was_stored_meanwhile(engine):
+async def test_rotation_step_is_rejected_if_another_step_was_stored_concurrently(engine):
     with engine.view.transaction() as tx:
         SCHEDULER.put(engine, tx, "r", StaticRole(CURRENT))
     await tx.commit()

@@ -66,7 +66,7 @@ SCRIPT = st.lists(st.sampled_from(["", "", "stop", "stop after", "refuse"]), max
 
 @pytest.mark.integration
 @given(SCRIPT)
-async def test_the_password_of_one_user_is_never_lost(script):
+async def test_interrupted_rotation_of_a_single_user_never_loses_its_password(script):
     users = Users(ONE, script)
     for _ in range(8):
         await run(users, 1)
@@ -108,7 +108,7 @@ def test_repr_omits_the_passwords():
     assert "secret" not in f"{passwords!r} {passwords.given!r} {passwords}"
 
 
-async def test_a_password_that_was_set_is_kept_however_often_the_login_fails():
+async def test_new_password_is_kept_even_if_the_verification_login_keeps_failing():
     class Unverifiable(Users):
         async def log_in(self, username, password):
             raise PasswordRejected

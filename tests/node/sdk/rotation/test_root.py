@@ -68,7 +68,7 @@ async def advance(rotation, seconds):
             system.tasks.pop((kind, name), None)
 
 
-async def test_each_old_key_is_deleted_after_its_own_overlap(rotation):
+async def test_each_old_key_is_deleted_after_its_own_overlap_period(rotation):
     await rotation.rotate()
     await advance(rotation, 300)
     await rotation.rotate()

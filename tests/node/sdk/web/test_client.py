@@ -127,7 +127,7 @@ def test_strict_x509_verification_is_off_on_every_python_version():
     assert not web.create_tls_context("").verify_flags & ssl.VERIFY_X509_STRICT
 
 
-async def test_a_document_may_name_its_own_origin(server):
+async def test_url_from_a_document_may_point_to_the_origin_of_that_document(server):
     server.add_response("GET", "keys", {})
     assert (await web.send_request("GET", f"{server.address}/v1/keys", named_by=f"{server.address}/v1/x")).status == 200
 

@@ -49,7 +49,7 @@ async def test_assumed_role_can_encrypt_and_decrypt(role):
     assert await service.decrypt(await service.encrypt(KEY)) == KEY
 
 
-async def test_a_web_identity_needs_no_keys(role, tmp_path):
+async def test_web_identity_token_file_works_without_access_keys(role, tmp_path):
     file = tmp_path / "token"
     file.write_text("eyJ.web.identity\n")
     without = {name: value for name, value in role.items() if name not in ("access_key", "secret_key")}

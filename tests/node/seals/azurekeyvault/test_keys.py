@@ -89,7 +89,7 @@ async def test_throttling_is_retried_and_reported_if_it_lasts(azure, seal):
         await seal.wrap(KEY)
 
 
-async def test_repairable_error_is_not_reported_as_a_wrong_key(vault, application, seal, settings):
+async def test_missing_key_or_denied_access_is_not_reported_as_a_wrong_key(vault, application, seal, settings):
     blob, versions = await seal.wrap(KEY), vault.keys.pop("root")
     with pytest.raises(SealRefused, match="KeyNotFound"):
         await seal.unwrap(blob)
@@ -105,7 +105,7 @@ async def test_repairable_error_is_not_reported_as_a_wrong_key(vault, applicatio
 
 
 @pytest.mark.parametrize("key_id", ["https://other.vault.azure.net/keys/root/1", "../other/1", ""])
-async def test_a_stored_key_cannot_name_another_key(azure, seal, key_id):
+async def test_stored_key_id_cannot_point_to_another_vault_or_key(azure, seal, key_id):
     with pytest.raises(UnwrapFailed):
         await seal.unwrap(seal_wrapped(bytes(32), WrappedKey(key_id, b"wrapped"), KEY))
     assert not azure.requests
@@ -128,7 +128,7 @@ def test_invalid_stanza_is_rejected_with_the_setting_name(change, message):
         create_seal(KIND, {"vault_name": "unseal", "key_name": "root"} | change)
 
 
-async def test_the_public_reason_of_an_outage_names_no_host(azure, seal):
+async def test_health_reason_of_an_outage_omits_the_host_name(azure, seal):
     azure.inject("unseal.vault", times=math.inf)
     assert (await seal.health()).reason == "Azure is unreachable, or responds with server errors"
 

@@ -47,7 +47,7 @@ async def negotiate_group(node, context):
 
 
 @pytest.mark.parametrize("options", [{}, {"cipher_suites": ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",)}])
-async def test_listener_selects_the_best_group_of_each_client_also_after_a_reload(tmp_path, options):
+async def test_listener_negotiates_the_strongest_key_exchange_group_before_and_after_a_reload(tmp_path, options):
     trustme.CA().issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(tmp_path / "tls.pem")
     ours, classical = (create_client_context(Verification.NONE, has_own_cas=True) for _ in range(2))
     classical.set_ecdh_curve("prime256v1")
@@ -57,7 +57,7 @@ async def test_listener_selects_the_best_group_of_each_client_also_after_a_reloa
             node.listener.reload_certificates()
 
 
-def test_cluster_nodes_select_the_best_group():
+def test_cluster_connections_negotiate_the_strongest_key_exchange_group():
     credentials = issue_node_certificate(generate_ca(time.time()), "n1", time.time())
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     incoming.write(build_client_hello(create_tls_context(credentials, is_server=False)))
@@ -67,7 +67,7 @@ def test_cluster_nodes_select_the_best_group():
 
 
 @pytest.mark.integration
-def test_no_module_restricts_the_groups():
+def test_no_module_restricts_the_tls_key_exchange_groups():
     files = [file for package in ROOT.glob("*/strongroom_*") for file in package.rglob("*.py")]
     assert files
     assert [file for file in files if re.search(r"set_ecdh_curve|set_groups", file.read_text())] == []
@@ -85,7 +85,7 @@ def test_diagnosis_names_the_listeners_without_tls_1_3(monkeypatch):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(("setting", "text"), [("", "is available"), ("Groups = X25519", "disables it")])
-def test_diagnosis_follows_the_version_and_configuration_of_openssl(tmp_path, setting, text):
+def test_diagnosis_reflects_the_version_and_configuration_of_openssl(tmp_path, setting, text):
     sections = f"openssl_conf = a\n[a]\nssl_conf = b\n[b]\nsystem_default = c\n[c]\nMinProtocol = TLSv1.2\n{setting}\n"
     (tmp_path / "openssl.cnf").write_text(sections)
     program = (

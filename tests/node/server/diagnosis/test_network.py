@@ -38,7 +38,7 @@ def test_cluster_addr_with_another_port_than_the_listener_is_reported(cluster_ad
         ("127.0.0.1:8210", "Remove cluster_address, or give it another port, such as 8211."),
     ],
 )
-def test_the_api_port_is_never_advised_as_the_cluster_port(cluster_address, repair):
+def test_api_port_is_never_suggested_as_the_cluster_port(cluster_address, repair):
     listener = ListenerConfig(address="127.0.0.1:8210", cluster_address=cluster_address)
     config = ServerConfig(
         api_addr="https://one:8210",

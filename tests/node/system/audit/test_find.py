@@ -40,7 +40,7 @@ def list_paths(data):
     return sorted(entry["path"] for entry in data["entries"] if "/data/" in entry["path"])
 
 
-async def test_paths_are_matched_and_returned_from_the_root_namespace(node):
+async def test_audit_paths_are_matched_and_returned_relative_to_the_root_namespace(node):
     for namespace in ("", "a/", "a/b/"):
         for path in ("secret/data/db", "secret/db", "secret/data/d*"):
             entries = (await find(node, namespace + path))["entries"]
@@ -76,7 +76,7 @@ async def test_a_denied_name_is_not_shown_in_a_mount_lookup_or_in_the_error_of_a
     assert isinstance(await node.expect_error("update", "sys/audit-find", token, path=lookup), PermissionDenied)
 
 
-async def test_a_response_does_not_confirm_a_guess_of_a_denied_name(node):
+async def test_response_does_not_reveal_whether_a_denied_name_exists(node):
     token = await create_token(node, AUDITOR | {"secret/data/+/pay": "deny", "secret/data/board/x*": "deny"})
     right, wrong = [await find(node, f"secret/data/board/{guess}*", token, limit=1) for guess in "pq"]
     assert right == wrong
@@ -84,7 +84,7 @@ async def test_a_response_does_not_confirm_a_guess_of_a_denied_name(node):
         assert isinstance(await node.expect_error("update", "sys/audit-find", token, path=path), PermissionDenied)
 
 
-async def test_a_deny_that_the_caller_has_through_a_group_of_a_namespace_applies_there(node):
+async def test_deny_from_a_group_in_a_namespace_hides_the_entries_of_that_namespace(node):
     await node.policy("auditor", build_policy(AUDITOR))
     await node.request("update", "auth/token/roles/r", allowed_entity_aliases=["ann"], allowed_policies=["auditor"])
     auth = (await node.request("update", "auth/token/create/r", entity_alias="ann")).auth
@@ -93,7 +93,7 @@ async def test_a_deny_that_the_caller_has_through_a_group_of_a_namespace_applies
     assert list_paths(await find(node, "a/secret/*", auth.client_token)) == ["a/secret/data/db"]
 
 
-async def test_callers_have_the_names_of_their_lease_owners(tmp_path):
+async def test_caller_names_match_the_names_of_lease_owners(tmp_path):
     async with run_audited_node(tmp_path) as node:
         await node.request("update", "sys/auth/ci/up", type="userpass")
         await node.request("update", "auth/ci/up/users/ann-b", password="pw")
@@ -114,7 +114,7 @@ async def test_callers_have_the_names_of_their_lease_owners(tmp_path):
         assert {one["caller"] for one in (await find(node, "secret/db"))["entries"]} == {one["name"] for one in owners}
 
 
-async def test_the_remaining_bytes_fall_to_zero_while_the_cursors_are_followed(node):
+async def test_remaining_bytes_decreases_to_zero_across_pages(node):
     pages = [await find(node, "a*", limit=1)]
     while pages[-1]["next"]:
         pages.append(await find(node, "a*", limit=1, after=pages[-1]["next"]))
@@ -122,7 +122,7 @@ async def test_the_remaining_bytes_fall_to_zero_while_the_cursors_are_followed(n
     assert (len(remaining) > 2, remaining[-1], remaining) == (True, 0, sorted(set(remaining), reverse=True))
 
 
-async def test_a_denied_prefix_of_a_secret_is_named_in_a_warning(node):
+async def test_denied_kv_subpath_of_a_secret_is_reported_in_a_warning(node):
     token = await create_token(node, AUDITOR | {"secret/destroy/*": "deny"})
     response = await node.request("update", "sys/audit-find", token, path="secret/db")
     assert list_paths(response.data) == ["secret/data/db"]
@@ -130,7 +130,7 @@ async def test_a_denied_prefix_of_a_secret_is_named_in_a_warning(node):
 
 
 @pytest.mark.parametrize("is_older", [False, True])
-async def test_the_entries_of_a_node_that_ignores_namespaces_are_not_used(node, monkeypatch, is_older):
+async def test_entries_from_an_older_node_without_namespace_support_are_not_used(node, monkeypatch, is_older):
     class FakePeer:
         async def send(self, _header, payload, _timeout):
             result = msgspec.msgpack.decode((await audit_find.handle_peer_request(node.core, payload)).payload)

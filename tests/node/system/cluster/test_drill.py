@@ -247,7 +247,7 @@ async def test_a_drill_needs_sudo():
         ({"kind": "step-down", "seconds": 4}, 'only to the kind "silence"'),
     ],
 )
-async def test_bad_input_is_rejected_by_name(body, message):
+async def test_invalid_drill_request_is_rejected_with_the_field_name(body, message):
     async with running_node() as node:
         assert message in str(await node.expect_error("update", "sys/drill", **body))
 

@@ -136,7 +136,7 @@ def test_a_batched_copy_shows_its_progress_on_a_terminal(cluster, strongroom):
     assert "Copied earlier: 512 secrets." in strongroom(*command)[1]
 
 
-def test_an_undo_lists_its_problems_and_needs_partial_or_a_snapshot(cluster, strongroom, tmp_path):
+def test_undo_lists_unrestorable_secrets_and_needs_the_partial_flag_or_a_snapshot(cluster, strongroom, tmp_path):
     put(cluster, "u/changed", "u/destroyed", f"u/{HIDDEN}")
     to, snapshot = f"-to={datetime.now(UTC).isoformat()}", str(tmp_path / "backup.snap")
     assert strongroom("operator", "raft", "snapshot", "save", snapshot)[0] == 0
@@ -192,7 +192,7 @@ def test_the_mount_flag_applies_to_each_path(cluster, strongroom):
         ("secrets restore none", 2, "the trash has no mount from none/"),
     ],
 )
-def test_a_failure_names_its_cause(strongroom, words, code, message):
+def test_invalid_command_exits_with_its_code_and_cause(strongroom, words, code, message):
     result = strongroom(*words.split())
     assert (result[0], message in result[1]) == (code, True), result
 

@@ -43,7 +43,7 @@ async def test_imported_history_keeps_its_version_numbers_and_times_and_accepts_
     assert (await node.request("update", "secret/data/app", data={"k": "c"})).data["version"] == 5
 
 
-async def test_a_replacement_keeps_stored_data_and_erases_what_it_drops(node):
+async def test_replacing_a_history_keeps_retained_versions_and_erases_dropped_ones(node):
     await node.request("update", PATH, history=HISTORY)
     later = build_history({"created": 4_000_001}, {"created": 5_000_000, "destroyed": True}, current=5)
     await node.request("update", PATH, history=later, cas=await read_digest(node))
@@ -115,7 +115,7 @@ async def test_a_caller_without_access_does_not_learn_whether_a_mount_exists(nod
         assert isinstance(await node.expect_error("read", f"sys/import/fields/{mount}/config", token), PermissionDenied)
 
 
-async def test_accessors_and_ids_that_are_in_use_cannot_be_taken(node):
+async def test_import_rejects_accessors_and_ids_that_are_in_use(node):
     await node.request("update", "sys/import/auth/a", type="userpass", accessor="auth_userpass_1")
     error = await node.expect_error("update", "sys/import/auth/b", type="userpass", accessor="auth_userpass_1")
     assert "already in use" in str(error)
@@ -185,7 +185,7 @@ async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
-async def test_policy_keys_that_are_enforced_are_reported_only_while_all_nodes_have_this_version(node, prefix):
+async def test_enforced_policy_keys_are_reported_only_while_all_nodes_run_this_version(node, prefix):
     await node.request("update", "sys/namespaces/a")
     roster = Roster(node.core.components.barrier, node.now)
     await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))
@@ -206,7 +206,7 @@ async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprin
 
 
 @pytest.mark.parametrize("prefix", ["delete", "undelete", "destroy"])
-async def test_a_replacement_needs_the_capabilities_for_every_change_of_a_version(node, prefix):
+async def test_replacing_a_history_needs_the_delete_undelete_and_destroy_capabilities(node, prefix):
     await node.request("update", PATH, history=HISTORY)
     await node.request("delete", "secret/data/app")
     await node.policy("most", f'path "*" {ALL} path "secret/{prefix}/*" {{ capabilities = ["deny"] }}')

@@ -124,7 +124,7 @@ async def test_a_version_1_mount_must_be_upgraded_first(node, team):
         ("secret/team/db", False, {"mixed": (0, 1), "shop": (1, 0), "team": (0, 1)}),
     ],
 )
-async def test_the_plan_names_the_policies_that_gain_or_lose_access(node, team, source, copy, expected):
+async def test_dry_run_lists_the_policies_that_gain_or_lose_access(node, team, source, copy, expected):
     for name, rules in {
         "team": {"secret/data/team/*": "read"},
         "shop": {"secret/data/shop/*": "read"},
@@ -137,7 +137,7 @@ async def test_the_plan_names_the_policies_that_gain_or_lose_access(node, team, 
     assert {one["name"]: (one["gains"], one["losses"]) for one in policies} == expected
 
 
-async def test_policies_are_compared_only_for_a_caller_of_sys_who_and_within_a_limit(node, team, monkeypatch):
+async def test_policy_comparison_needs_sudo_on_sys_who_and_is_skipped_above_its_limit(node, team, monkeypatch):
     for rules, expected in (({"sys/who": "update"}, True), ({"sys/who": "update sudo"}, False)):
         plan = await move(node, token=await create_token(node, MOVER | rules), dry_run=True)
         assert (plan["policies"] is None) == expected
@@ -178,7 +178,9 @@ async def test_one_denied_path_stops_the_whole_move(node, team, rules, message):
         ("metadata/shop/*", "create", 'denied_parameters = { "custom_metadata" = [] }'),
     ],
 )
-async def test_a_copy_cannot_escape_the_constraints_of_a_rule(node, team, path, capability, constraint):
+async def test_copy_is_denied_under_a_rule_with_parameter_or_wrapping_constraints(
+    node, team, path, capability, constraint
+):
     token = await create_token(node, MOVER, f'path "secret/{path}" {{ capabilities = ["{capability}"] {constraint} }}')
     assert "has constraints" in await reject(node, PermissionDenied, token=token, copy=True)
 
@@ -187,7 +189,7 @@ async def test_a_copy_cannot_escape_the_constraints_of_a_rule(node, team, path, 
     "metadata",
     [{"custom_metadata": {"a": "b"}}, {"max_versions": 2}, {"cas_required": True}, {"delete_version_after": 9}],
 )
-async def test_only_a_secret_with_its_own_metadata_needs_the_metadata_path_of_the_target(node, team, metadata):
+async def test_target_metadata_path_is_required_only_for_a_secret_with_its_own_metadata(node, team, metadata):
     token = await create_token(node, MOVER | {"secret/metadata/shop/*": "deny"})
     await move(node, "secret/team/db", "secret/shop/plain", token, copy=True)
     await node.request("update", "secret/metadata/team/db", **metadata)
@@ -238,7 +240,7 @@ async def test_a_batched_transfer_resumes_with_or_without_its_cursor(node, team,
     assert await dump_folder(node, "secret/team/") == (team if copy else {})
 
 
-async def test_the_first_batch_waits_for_the_check_of_all_secrets(node, team, small_limits):
+async def test_batched_transfer_checks_all_secrets_before_the_first_batch(node, team, small_limits):
     await put(node, "secret/shop/sub/api", "taken")
     assert "secret/shop/sub/api already exists" in await reject(node, BadRequest, batched=True, copy=True)
 
@@ -250,7 +252,7 @@ async def test_a_secret_above_the_transaction_limit_can_only_be_renamed(node, te
     assert (await move(node))["secrets"] == 4
 
 
-async def test_nothing_moves_if_the_entries_of_the_secrets_cannot_be_audited(node, team, monkeypatch):
+async def test_move_changes_nothing_if_auditing_one_of_its_secrets_fails(node, team, monkeypatch):
     audit = node.core.components.audit
     responses = []
 

@@ -36,7 +36,7 @@ async def write_v1_secrets(node, names):
     await tx.commit()
 
 
-async def test_finds_words_in_both_versions_and_never_values(node):
+async def test_search_matches_names_in_kv_v1_and_v2_but_never_values(node):
     await write_v1_secrets(node, ["prod/Stripe_hook", "prod/other"])
     await node.request("update", "secret/data/shop/stripe-key", data={"k": "v"})
     await node.request("update", "secret/data/shop/db", data={"stripe": "stripe"})
@@ -64,7 +64,7 @@ async def test_an_asterisk_in_a_word_matches_any_text(node):
     assert await find_paths(node, text="a*b") == ["v1/a*b"]
 
 
-async def test_finds_secrets_of_an_unfinished_upgrade(node):
+async def test_search_finds_secrets_during_an_unfinished_kv_upgrade(node):
     await write_v1_secrets(node, ["a", "b"])
     await node.request("update", "sys/mounts/v1/tune", options={"version": "2"})
     assert await find_paths(node, path="v1") == ["v1/a", "v1/b"]
@@ -130,7 +130,7 @@ def is_visible(rules, read_prefixes, list_prefix, name):
 
 
 @pytest.mark.integration
-async def test_random_policies_show_exactly_the_visible_names(node, monkeypatch):
+async def test_search_returns_exactly_the_visible_names_under_random_policies(node, monkeypatch):
     monkeypatch.setattr(search_module, "SLICE_NAMES", 3)  # so that hidden folders are skipped
     names = sorted("/".join(components) for depth in (1, 2, 3) for components in itertools.product("ab", repeat=depth))
     await write_v1_secrets(node, names)
@@ -185,7 +185,7 @@ async def ticks(node):
 
 
 @pytest.mark.integration
-async def test_large_scan_yields_stops_at_its_deadline_and_returns_each_match_once(node, ticks):
+async def test_large_search_yields_to_the_event_loop_stops_at_its_deadline_and_returns_each_match_once(node, ticks):
     names = sorted(f"folder{number % 7}/name{number}" for number in range(10_000))
     await write_v1_secrets(node, names)
     start = node.time

@@ -90,7 +90,7 @@ async def test_only_one_of_two_concurrent_requests_claims_a_trashed_mount(node, 
     assert [await dump_folder(node, path) for path in ("new0/", "new1/")] == [before if first else {}, {}]
 
 
-async def test_a_reused_path_needs_another_target_and_several_mounts_need_an_accessor(node):
+async def test_restore_needs_a_new_target_if_the_path_is_reused_and_an_accessor_if_it_is_ambiguous(node):
     first = await disable(node)
     await node.request("update", "sys/mounts/secret", type="kv-v2")
     assert await get(node, "secret/api") is None
@@ -116,7 +116,7 @@ async def test_a_restore_needs_sudo_and_permission_to_mount_at_the_target(node):
     assert await get(node, "secret/api") == "key"
 
 
-async def test_leases_are_revoked_at_once_and_tasks_wait_for_a_restore(node):
+async def test_trashed_mount_has_its_leases_revoked_immediately_and_its_tasks_deferred_until_a_restore(node):
     await node.request("update", "sys/mounts/pki", type="pki")
     await node.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="100h")
     await node.request("update", "pki/roles/web", allow_any_name=True, generate_lease=True, key_type="ec", ttl="1h")
@@ -134,7 +134,7 @@ async def test_leases_are_revoked_at_once_and_tasks_wait_for_a_restore(node):
     assert await node.core.components.secrets.run_task(mount.accessor, "rotate", "role") is None
 
 
-async def test_restored_mount_rotates_although_a_node_without_the_trash_deleted_its_task(node, monkeypatch):
+async def test_restored_mount_resumes_rotation_although_an_older_node_deleted_its_task(node, monkeypatch):
     rotated = []
 
     async def write_role(engine, _request):
@@ -168,7 +168,7 @@ async def test_disabled_auth_method_cannot_be_restored(node):
     assert find_records(node, mount) == []
 
 
-async def test_a_removed_secret_is_unreachable_at_once_and_erased_after_the_retention_period(node):
+async def test_removed_secret_is_immediately_inaccessible_and_erased_after_the_retention_period(node):
     before = format_micros(micros(node.time))
     node.time += 1
     await node.request("delete", "secret/metadata/team/db")

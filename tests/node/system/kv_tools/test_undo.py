@@ -98,7 +98,7 @@ async def test_an_undo_can_be_undone(node, mistake):
     assert values == ["wrong", "wrong", None, None]
 
 
-async def test_a_single_secret_needs_only_read_and_update(node, mistake):
+async def test_undo_of_a_single_secret_needs_only_read_and_update(node, mistake):
     token = await create_token(node, {"sys/undo": "update", "secret/data/team/changed": "read update"})
     await undo(node, mistake, "secret/team/changed", token)
     assert await get(node, "secret/team/changed") == "changed"
@@ -108,7 +108,7 @@ async def test_a_single_secret_needs_only_read_and_update(node, mistake):
     assert '"list" on secret/metadata/team/' in await reject(node, PermissionDenied, mistake, token=token)
 
 
-async def test_deleting_and_undeleting_need_only_a_readable_history(node, mistake):
+async def test_undo_by_delete_or_undelete_needs_read_on_metadata_but_not_on_data(node, mistake):
     rules = OPERATOR | {"secret/data/team/*": "update delete", "secret/metadata/team/*": "list read"}
     assert summarize(await undo(node, mistake, token=await create_token(node, rules), partial=True)) == (
         {"created": (None, "delete"), "deleted": (None, "undelete")},
@@ -131,7 +131,7 @@ async def test_plan_does_not_reveal_whether_a_written_value_equals_the_old_one(n
     assert summarize(await undo(node, before, dry_run=True))[0] == {"db": (None, "roll_back")}
 
 
-async def test_a_problem_prevents_all_changes_unless_the_undo_is_partial(node, mistake):
+async def test_one_unrestorable_secret_prevents_all_changes_unless_the_undo_is_partial(node, mistake):
     await node.request("update", "secret/destroy/team/same", versions=[2])
     await put(node, "secret/team/removed", "another secret")
     await put(node, "secret/team/deleted", *range(10))
@@ -151,7 +151,7 @@ async def test_a_version_that_was_already_destroyed_is_not_reported_as_a_problem
     assert summarize(await undo(node, mark(node))) == ({}, {})
 
 
-async def test_a_time_before_the_oldest_known_gap_is_reported_instead_of_guessed(node, monkeypatch):
+async def test_undo_to_a_time_before_the_retained_history_is_reported_as_incomplete(node, monkeypatch):
     monkeypatch.setattr(record, "GAPS_MAX", 2)
     await put(node, "secret/team/db", "value")
     times = []
@@ -238,7 +238,7 @@ async def test_the_result_does_not_depend_on_the_names_or_changes_of_hidden_secr
         ({"secret/undelete/team/*": "deny"}, NotFound),
     ],
 )
-async def test_a_caller_who_cannot_restore_a_removed_secret_learns_nothing_of_it(node, mistake, rules, kind):
+async def test_undo_reveals_no_removed_secret_to_a_caller_who_cannot_restore_it(node, mistake, rules, kind):
     token = await create_token(node, OPERATOR | rules)
     response = await node.request("update", "sys/undo", token, path="secret/team/", to=mistake, partial=True)
     assert "team/removed" not in repr(response.data)
@@ -355,7 +355,7 @@ class History:
 
 @pytest.mark.integration
 @pytest.mark.parametrize("seed", [1, 2])
-async def test_undo_restores_the_values_of_random_times_after_random_changes(node, seed):
+async def test_undo_restores_the_values_at_random_times_after_random_changes(node, seed):
     await node.request("update", "secret/config", max_versions=12)
     history, reasons, actions = History(node, seed), set(), set()
     restored_count = 0

@@ -68,7 +68,7 @@ async def test_folder_is_restored_to_its_state_in_the_snapshot(node):
     assert (await undo(node, archive))["changes"] == []
 
 
-async def test_undo_to_a_time_takes_from_the_snapshot_only_versions_known_to_be_current_then(node):
+async def test_undo_to_a_time_uses_only_snapshot_versions_that_were_current_at_that_time(node):
     await put(node, "secret/team/stale", "in the snapshot")
     archive = await save_snapshot(node)
     await put(node, "secret/team/stale", "at the time")
@@ -120,7 +120,7 @@ async def test_undo_from_a_snapshot_needs_sudo_and_the_policies_of_each_secret(n
 
 
 @pytest.mark.parametrize("is_recreated", [False, True])
-async def test_a_root_operator_restores_the_secrets_of_a_tenant(node, is_recreated):
+async def test_root_operator_can_restore_the_secrets_of_a_tenant_from_a_snapshot(node, is_recreated):
     async def create_tenant():
         await node.request("update", "sys/namespaces/a")
         await node.request("update", "a/sys/mounts/secret", type="kv-v2")

@@ -101,7 +101,7 @@ async def test_mount_gets_the_latest_version_until_it_is_tuned_or_pinned(node):
     assert await read_versions(node, "sys/mounts/a") == ("v1.9.0", "v1.9.0")
 
 
-async def test_unpinning_warns_of_mounts_whose_own_version_cannot_run_and_keeps_their_processes(node):
+async def test_unpinning_warns_about_mounts_whose_version_cannot_run_and_does_not_restart_them(node):
     await node.request("update", "sys/namespaces/team")
     for version, path in [("1", "team/sys/mounts/a"), ("2", "sys/mounts/b"), ("3", "sys/mounts/c"), ("4", "")]:
         await node.request("update", f"{CATALOG}/shop", **ENTRY, version=version, allowed_namespaces="team")
@@ -135,7 +135,7 @@ async def test_plugin_of_another_kind_is_registered_with_a_warning_and_cannot_be
     assert 'has the type "secret"' in str(await node.expect_error("update", "sys/auth/shop", type="shop"))
 
 
-async def test_revocation_for_a_deregistered_plugin_is_an_outage_that_uses_no_attempt(node):
+async def test_revocation_for_a_deregistered_plugin_counts_as_an_outage(node):
     await node.request("update", f"{CATALOG}/shop", **ENTRY)
     await node.request("update", "sys/mounts/a", type="shop")
     await node.request("delete", f"{CATALOG}/shop")
@@ -143,7 +143,7 @@ async def test_revocation_for_a_deregistered_plugin_is_an_outage_that_uses_no_at
         await node.core.components.router.find("a/").engine.revoke_secret(Request(Operation.REVOKE, "a/creds"))
 
 
-async def test_plugin_that_overrides_a_built_in_serves_only_new_mounts_which_never_fall_back(node):
+async def test_plugin_that_overrides_a_built_in_applies_only_to_new_mounts_and_never_falls_back(node):
     await node.request("update", "secret/data/a", data={"key": "value"})
     await node.request("update", f"{CATALOG}/kv", **ENTRY, version="1")
     await node.request("update", "sys/mounts/builtin", type="kv")
@@ -159,7 +159,7 @@ async def test_plugin_that_overrides_a_built_in_serves_only_new_mounts_which_nev
     await node.request("delete", "sys/mounts/external")
 
 
-async def test_tools_for_built_in_engines_do_not_use_the_storage_of_an_override(node):
+async def test_kv_tools_and_transit_import_ignore_mounts_of_an_overriding_plugin(node):
     for name in ("kv", "transit"):
         await node.request("update", f"{CATALOG}/{name}", **ENTRY)
         await node.request("update", f"sys/mounts/{name}", type=name)

@@ -45,14 +45,14 @@ def test_a_read_that_needs_the_active_node_declares_its_side_effects():
     assert not unmarked
 
 
-def test_every_reference_names_a_list():
+def test_every_field_reference_points_to_a_list_path():
     for name, kind in TYPES.items():
         lists = {path.pattern for path in kind.paths if path.list}
         references = {field.of for path in kind.paths for field in path.fields.values() if field.of}
         assert references - SYSTEM_LISTS <= lists, name
 
 
-def test_hints_name_declared_fields():
+def test_ui_hints_refer_only_to_declared_fields():
     for name, kind in TYPES.items():
         known = {field for path in kind.paths for field in (*path.fields, *path.response_fields)}
         for path in kind.paths:

@@ -48,7 +48,7 @@ async def test_explanation_in_a_child_namespace_has_the_conditions_of_the_parent
     assert (data["reason"], data["condition_rules"][0]["policy"]) == ("needs_approval", "parent")
 
 
-async def test_who_shows_the_condition_of_each_policy_and_holder(node):
+async def test_sys_who_shows_the_condition_of_each_policy_and_holder(node):
     await node.request("update", "identity/entity", name="ann", policies=["plain", "approved"])
     data = (await node.request("update", "sys/who", "root", {"path": PATH})).data
     accesses = {policy["name"]: policy["access"] for policy in data["policies"]}
@@ -67,7 +67,7 @@ async def test_who_shows_the_condition_of_each_policy_and_holder(node):
         (APPROVED, APPROVED + rule("other", "read"), []),
     ],
 )
-async def test_try_reports_an_added_or_removed_condition(node, before, after, expected):
+async def test_policy_try_reports_an_added_or_removed_condition(node, before, after, expected):
     await node.policy("app", before)
     requests = [{"operation": "read", "path": PATH, "policies": ["app"]}]
     response = await node.request("update", "sys/policies/try", proposed_policies={"app": after}, requests=requests)
@@ -78,7 +78,7 @@ async def test_try_reports_an_added_or_removed_condition(node, before, after, ex
 @pytest.mark.parametrize(
     ("text", "outcome"), [(PLAIN, "allow"), (APPROVED, "needs_approval"), (MFA, "needs_mfa"), (rule("x"), "deny")]
 )
-def test_exactly_one_assertion_holds_for_a_request(text, outcome):
+def test_exactly_one_of_allow_deny_needs_approval_and_needs_mfa_holds_for_a_request(text, outcome):
     outcomes = {"allow", "deny", "needs_approval", "needs_mfa"}
     assertions = "\n".join(f'{name} = ["read {PATH}"]' for name in outcomes)
     report = run_policy_tests({"p.hcl": text, "t.hcl": f'test "t" {{ policies = ["p"]\n{assertions} }}'}, 0)

@@ -68,13 +68,13 @@ async def test_pipeline_allows_the_request_after_the_suggestion_is_added(node, a
 @pytest.mark.parametrize(
     "field", [{"token": "root"}, {"accessor": "x"}, {"policies": ["default"]}, {"proposed_policies": {"app": ""}}]
 )
-async def test_other_callers_and_previews_need_permission(node, field):
+async def test_explaining_another_caller_or_a_proposed_policy_needs_sudo(node, field):
     await node.policy("plain", 'path "sys/explain" { capabilities = ["update"] }')
     error = await node.expect_error("update", "sys/explain", await node.token("plain"), path="a", **field)
     assert isinstance(error, PolicyDenied)
 
 
-async def test_deny_on_the_endpoint_and_limited_use_tokens_are_rejected(node):
+async def test_explain_and_search_reject_an_explicit_deny_and_limited_use_tokens(node):
     await node.policy("no", 'path "sys/*" { capabilities = ["deny"] }')
     for path in ("sys/explain", "sys/search"):
         assert isinstance(await node.expect_error("update", path, await node.token("no"), path="a"), PolicyDenied)
@@ -83,13 +83,13 @@ async def test_deny_on_the_endpoint_and_limited_use_tokens_are_rejected(node):
         )
 
 
-async def test_path_without_policy_check_is_allowed_unless_it_honors_a_deny(node, app):
+async def test_path_that_needs_no_policy_is_explained_as_allowed_unless_explicitly_denied(node, app):
     await node.policy("no", 'path "sys/search" { capabilities = ["deny"] }')
     assert (await explain(node, app, "write", "sys/search"))["reason"] == "no_policy_needed"
     assert (await explain(node, await node.token("no"), "write", "sys/search"))["reason"] == "explicit_deny"
 
 
-async def test_sudo_explains_tokens_entities_and_policies(node, app):
+async def test_caller_with_sudo_can_explain_other_tokens_entities_and_policies(node, app):
     await node.policy("help", 'path "sys/explain" { capabilities = ["update", "sudo"] }')
     operator, path = await node.token("help"), "secret/data/team/db"
     accessor = (await node.request("update", "auth/token/lookup", token=app)).data["accessor"]
@@ -114,7 +114,7 @@ async def test_preview_replaces_a_policy_and_stores_nothing(node, app, padding):
     assert not (await explain(node, app, "read", "secret/data/x"))["allowed"]
 
 
-async def test_hints_name_the_usual_kv_mistakes(node):
+async def test_explanation_has_hints_for_common_kv_path_mistakes(node):
     await node.policy("v1", 'path "secret/team/*" { capabilities = ["read"] }')
     token = await node.token("v1")
     assert 'need "data/"' in (await explain(node, token, "read", "secret/data/team/db"))["hints"][0]

@@ -85,7 +85,7 @@ async def test_policy_try_changes_nothing_and_names_the_deciding_line(node):
     assert (await try_policy(node, "", since="1h"))["changes"] == []
 
 
-async def test_new_constraint_has_an_unknown_effect_and_an_unchanged_one_has_none(node):
+async def test_changed_parameter_constraint_is_reported_as_unknown_and_an_unchanged_one_is_not(node):
     constrained = rule("sys/tools/random", "update", extra='allowed_parameters = { "bytes" = [] }')
     await node.policy("app", constrained)
     await node.request("update", "sys/tools/random", await node.token("app"), bytes=4)
@@ -97,7 +97,7 @@ async def test_new_constraint_has_an_unknown_effect_and_an_unchanged_one_has_non
     assert (await try_policy(node, ""))["totals"]["denied"] == 1
 
 
-async def test_sudo_spellings_and_paths_without_a_policy_are_decided_as_in_the_pipeline(node):
+async def test_policy_try_decides_sudo_path_case_and_policy_free_paths_like_the_request_pipeline(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.policy("app", rule("sys/audit", "read", "sudo") + rule("auth/up/users/bob", "read"))
     token = await node.token("app")
@@ -119,7 +119,7 @@ async def test_policy_try_evaluates_a_path_that_is_recorded_as_a_prefix(node, te
     assert list_changes(await try_policy(node, text)) == [(effect, "read", "cubbyhole/*", 1) for effect in effects]
 
 
-async def test_requests_beyond_the_limit_of_the_counters_are_not_reported_as_safe(node, monkeypatch):
+async def test_requests_beyond_the_usage_counter_limit_are_reported_as_unknown(node, monkeypatch):
     await node.policy("app", READ_TEAM)
     token = await node.token("app")
     await send(node, "read", "secret/data/team/a", token)
@@ -157,7 +157,7 @@ async def test_policy_try_needs_sudo_and_update_on_the_policy(node):
             await try_policy(node, "", await node.token("operator"))
 
 
-async def test_supplied_requests_are_evaluated_without_counters():
+async def test_supplied_requests_are_evaluated_without_usage_tracking():
     async with running_node(tracks_usage=False) as node:
         await node.policy("app", READ_TEAM)
         supplied = {"operation": "read", "path": "secret/data/team/db", "policies": [], "identity_policies": ["app"]}

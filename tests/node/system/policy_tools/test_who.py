@@ -78,7 +78,7 @@ async def test_users_and_group_mappings_of_auth_methods_are_listed(node):
     }
 
 
-async def test_hidden_paths_show_no_requests_and_hidden_holders_no_names(node):
+async def test_sys_who_hides_the_requests_and_holder_names_that_the_caller_may_not_see(node):
     await node.policy("app", rule("secret/*", "read"))
     await send(node, "read", PATH, await log_in(node, "marked", "app"))
     await log_in(node, "open", "app")

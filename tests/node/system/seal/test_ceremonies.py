@@ -64,7 +64,7 @@ async def test_unauthenticated_caller_cannot_block_a_ceremony_of_operators(node,
     assert done.data["complete"] is True
 
 
-async def test_root_token_can_be_generated_without_a_token(node):
+async def test_generate_root_works_without_a_client_token(node):
     started = (await node.request("update", "sys/generate-root/attempt", NO_TOKEN, otp=OTP)).data
     await node.request("update", "sys/generate-root/update", NO_TOKEN, key=node.shares[0], nonce=started["nonce"])
     done = await node.request(

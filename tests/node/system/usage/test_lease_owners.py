@@ -88,7 +88,7 @@ async def test_revocation_affects_only_the_leases_of_one_owner(node, monkeypatch
     assert (await list_owners(node))["auth/ci/approle/ role other"]["leases"] == 6
 
 
-async def test_leases_that_a_deny_covers_are_skipped_and_counted(node):
+async def test_leases_under_a_deny_rule_are_skipped_and_counted_as_hidden(node):
     login = await log_in(node, "web")
     await create_secret(node, login)
     owner_id = (await list_owners(node))["auth/ci/approle/ role web"]["id"]

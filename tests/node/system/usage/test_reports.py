@@ -25,7 +25,7 @@ async def write_secrets(node, *names):
         await node.request("update", f"secret/data/{name}", data={"password": "marked"})
 
 
-async def test_callers_report_has_requests_logins_and_tokens(node):
+async def test_callers_report_counts_requests_logins_and_tokens(node):
     await node.policy("app", rule("secret/*", "read") + rule("auth/token/create", "update"))
     web = await log_in(node, "web", "app")
     await send(node, "read", "secret/data/db", web)
@@ -60,7 +60,7 @@ async def test_request_series_is_exact_for_its_whole_period_while_counters_are_m
         await report(node, "requests", interval=interval, since=step * points + 1)
 
 
-async def test_request_series_counts_requests_from_a_clock_that_is_ahead_in_the_latest_point(node):
+async def test_requests_with_a_future_timestamp_are_counted_in_the_latest_data_point(node):
     await pass_time(node, 0)
     node.time += MINUTE
     await send(node, "read", "secret/data/db", await log_in(node, "web"))
@@ -113,7 +113,7 @@ async def test_scan_that_exceeds_its_deadline_is_reported_as_incomplete(node, mo
     assert ("auth/approle/", 1) in [(group["path"], group["size"]) for group in growth.data["groups"]]
 
 
-async def test_stale_secrets_were_neither_read_nor_written(node):
+async def test_stale_report_lists_only_secrets_that_were_neither_read_nor_written(node):
     await node.policy("nothing", rule("x", "read"))
     await write_secrets(node, "never", "once", "recently", "just-now", "rewritten", "denied", "watched", "browsed")
     await node.request("read", "secret/data/once")
@@ -133,7 +133,7 @@ async def test_stale_secrets_were_neither_read_nor_written(node):
     assert "Counting began at 2023-11-14" in (await report(node, "stale", days=500)).warnings[0]
 
 
-async def test_stale_pages_show_only_visible_names_and_survive_a_remount(node):
+async def test_stale_report_pages_show_only_visible_names_and_survive_a_remount(node):
     await node.request("update", "sys/mounts/old", type="kv")
     for name in ("a/1", "a/2", "a/denied", "a/read", "b/1"):
         await node.request("update", f"old/{name}", value="marked")
@@ -146,7 +146,7 @@ async def test_stale_pages_show_only_visible_names_and_survive_a_remount(node):
     assert list(await list_stale(node, operator, after=first["next"])) == ["new/a/2"]
 
 
-async def test_stale_warns_if_reads_were_counted_without_their_paths(node, monkeypatch):
+async def test_stale_report_warns_if_reads_were_counted_without_their_paths(node, monkeypatch):
     await write_secrets(node, "db")
     monkeypatch.setattr(counting, "COUNTERS_MAX", 0)
     await node.request("read", "secret/data/db")

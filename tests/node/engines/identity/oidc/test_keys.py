@@ -14,7 +14,7 @@ async def key(harness):
     return harness
 
 
-async def test_the_next_key_is_published_before_it_signs(key):
+async def test_next_signing_key_is_published_in_the_jwks_before_it_is_used(key):
     first, second = await key.key_ids()
     await key.write("key/k/rotate")
     rotated = await key.key_ids()

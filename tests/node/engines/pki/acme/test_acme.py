@@ -218,7 +218,7 @@ async def test_csr_may_use_sha1_but_not_an_unvalidated_san_type(client):
         assert (await client.post(order["finalize"], {"csr": csr}))[0] == expected
 
 
-async def test_a_key_that_the_role_forbids_is_a_bad_csr(acme):
+async def test_csr_with_a_key_type_that_the_role_forbids_is_rejected_as_bad_csr(acme):
     await acme.request("patch", "roles/web", {"key_type": "rsa"})
     client = Client(acme, BASE, "roles/web/acme")
     await client.register()
@@ -391,7 +391,7 @@ async def test_challenge_ip_ranges_restrict_validation(acme, client):
 
 
 @pytest.mark.integration
-async def test_only_open_orders_are_limited(client, monkeypatch):
+async def test_order_limit_counts_only_open_orders(client, monkeypatch):
     monkeypatch.setattr(orders, "OPEN_ORDERS_MAX", 2)
     for _ in range(3):
         await obtain_certificate(client, "a.test")
@@ -441,7 +441,7 @@ def test_nonce_with_a_noncanonical_encoding_is_rejected():
     assert verify_nonce(b"key", nonce + "\n" * 4, 1000) is None
 
 
-async def test_only_allowed_issuers_sign(acme, client):
+async def test_order_is_denied_unless_the_issuer_is_in_allowed_issuers(acme, client):
     """The restriction also applies when the path names no issuer, and the role's or the default issuer signs."""
     default = (await acme.body("read", "config/issuers"))["default"]
     for issuers, status in (("other", 403), (f"other,{default}", 201), ("default", 201)):

@@ -123,7 +123,7 @@ async def test_a_diffie_hellman_key_is_rejected_by_its_algorithm(ca_mount):
         )
 
 
-async def test_revoke_with_key_needs_more_than_the_public_key(pki):
+async def test_revoke_with_key_rejects_a_forged_private_key_with_the_right_public_key(pki):
     root = SampleCA()
     await import_bundle(pki, root.pem, root.key_pem)
     leaf = root.issue(key=keys.rsa_key())

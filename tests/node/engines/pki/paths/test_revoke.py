@@ -88,7 +88,7 @@ async def test_issuer_crl_is_served_as_json_pem_and_der(ca_mount):
     assert len(x509.load_der_x509_crl((await ca_mount.request("read", "issuer/default/crl/der")).raw.body)) == 0
 
 
-async def test_an_empty_signed_delta_is_served_while_deltas_are_disabled(ca_mount, issue):
+async def test_empty_signed_delta_crl_is_served_while_delta_crls_are_disabled(ca_mount, issue):
     for _ in range(2):
         assert await read_revoked_serials(ca_mount, "crl/delta") == set()
         text = (await ca_mount.body("read", "issuer/default/crl/delta"))["crl"]
@@ -222,7 +222,7 @@ async def test_a_certificate_is_stored_with_its_lease_or_not_at_all(ca_mount, is
     assert await ca_mount.body("list", "certs") == before
 
 
-async def test_entry_stays_on_one_more_crl_after_the_certificate_expires(ca_mount, issue):
+async def test_revoked_entry_stays_on_one_more_crl_after_the_certificate_expires(ca_mount, issue):
     data = await issue()
     await ca_mount.request("update", "revoke", {"serial_number": data["serial_number"]})
     ca_mount.clock.advance(WEEK_SECONDS + DAY)

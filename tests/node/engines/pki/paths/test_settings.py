@@ -31,7 +31,7 @@ async def test_zero_leaves_max_crl_entries_unchanged(pki):
         assert (await pki.body("update", "config/crl", {"max_crl_entries": written}))["max_crl_entries"] == stored
 
 
-async def test_tidy_revocation_list_means_tidy_revoked_certs(pki):
+async def test_tidy_revocation_list_is_an_alias_of_tidy_revoked_certs(pki):
     await pki.request("update", "tidy", {"tidy_revocation_list": True})
     assert (await pki.body("read", "tidy-status"))["tidy_revoked_certs"] is True
 
@@ -44,7 +44,7 @@ async def test_a_cluster_path_is_read_back_with_its_trailing_slash(pki):
     assert (await pki.body("update", "config/cluster", {"path": "https://b.test"}))["path"] == "https://b.test"
 
 
-async def test_templating_alone_does_not_hide_the_urls_of_the_mount(ca_mount):
+async def test_issuer_with_only_aia_templating_enabled_uses_the_urls_of_the_mount(ca_mount):
     assert (await ca_mount.body("read", "issuer/default"))["enable_aia_url_templating"] is False
     await ca_mount.request("update", "config/urls", {"ocsp_servers": "http://a.test/ocsp"})
     issuer = await ca_mount.body("update", "issuer/default", {"enable_aia_url_templating": True})

@@ -49,12 +49,12 @@ async def test_the_crl_configuration_has_vaults_defaults(pki):
     assert await pki.body("update", "config/crl", {"expiry": "", "delta_rebuild_interval": None}) == defaults
 
 
-async def test_a_tidy_interval_of_zero_means_every_minute(pki):
+async def test_tidy_interval_of_zero_runs_tidy_every_minute(pki):
     assert (await pki.body("update", "config/auto-tidy", {"interval_duration": 0}))["interval_duration"] == 60
 
 
 @pytest.mark.parametrize("field", ["certificate", "serial_number"])
-async def test_a_revocation_without_the_issuer_takes_effect_when_it_is_imported_again(pki, field):
+async def test_revocation_while_the_issuer_is_deleted_appears_on_the_crl_after_reimport(pki, field):
     root = await pki.body("update", "root/generate/exported", ROOT)
     await pki.request("update", "roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
     issued = await pki.body("update", "issue/web", {"common_name": "a.test"})

@@ -95,7 +95,7 @@ async def test_names_with_underscores_are_issued_if_the_role_allows_them(issue):
         await issue(role, common_name="svc_backup", alt_names="db_2.example.com")
 
 
-async def test_a_partial_wildcard_is_a_san(issue):
+async def test_partial_wildcard_name_is_issued_as_a_san(issue):
     response = await issue(common_name="w*b.example.com", alt_names="api*.example.com")
     assert list_sans(response) == ["api*.example.com", "w*b.example.com"]
 

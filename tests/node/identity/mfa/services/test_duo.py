@@ -29,7 +29,7 @@ async def test_denied_push_or_unknown_user_is_rejected(environment, caller, duo,
         await confirm(environment(duo), SETTINGS, caller(username))
 
 
-async def test_bypass_user_needs_only_preauth(environment, caller, duo):
+async def test_user_in_bypass_status_is_accepted_after_preauth_alone(environment, caller, duo):
     await confirm(environment(duo), SETTINGS, caller("ops"))
     assert duo.requests == ["/auth/v2/preauth"]
 
@@ -42,7 +42,7 @@ async def test_only_the_correct_passcode_is_accepted(environment, caller, duo):
             await confirm(environment(duo), settings, caller("kim", passcode))
 
 
-async def test_wrong_secret_key_fails_the_check(environment, caller, duo):
+async def test_wrong_secret_key_is_reported_as_a_service_failure(environment, caller, duo):
     wrong = msgspec.structs.replace(SETTINGS, secret_key="another")
     with pytest.raises(WebFailed, match="status 401"):
         await confirm(environment(duo), wrong, caller("ann"))

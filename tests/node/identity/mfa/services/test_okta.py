@@ -41,7 +41,7 @@ async def test_unanswered_push_times_out(environment, caller, okta, clock):
     assert clock() - before == pytest.approx(CONFIRM_TIMEOUT_SECONDS, abs=2)
 
 
-async def test_primary_email_rejects_other_identifiers(environment, caller, okta):
+async def test_primary_email_mode_rejects_other_identifiers(environment, caller, okta):
     strict = msgspec.structs.replace(SETTINGS, primary_email=True)
     await confirm(environment(okta), strict, caller("ann@x.example"))
     for name in ("id-ann@x.example", '" or profile.email eq "ann@x.example'):
@@ -49,7 +49,7 @@ async def test_primary_email_rejects_other_identifiers(environment, caller, okta
             await confirm(environment(okta), strict, caller(name))
 
 
-async def test_primary_address_identifies_exactly_one_user_whatever_the_login(environment, caller, okta):
+async def test_primary_email_must_match_exactly_one_user(environment, caller, okta):
     strict = msgspec.structs.replace(SETTINGS, primary_email=True)
     okta.emails["ann@x.example"] = "ann+okta@shop.example"
     await confirm(environment(okta), strict, caller("ann+okta@shop.example"))

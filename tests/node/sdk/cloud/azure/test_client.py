@@ -48,7 +48,7 @@ async def test_rejected_login_reports_its_cause(azure, tenant, cause):
     assert "Trace ID" not in str(raised.value)
 
 
-async def test_a_missing_permission_has_azures_code(azure):
+async def test_missing_permission_error_includes_the_azure_error_code(azure):
     application = azure.add_application()
     with pytest.raises(CloudError, match="find a group: Authorization_RequestDenied: Insufficient privileges"):
         await find_groups(connect(application.client_id, application.client_secret))
@@ -62,7 +62,7 @@ async def test_a_national_cloud_has_its_own_hosts(azure):
     assert [request.host for request in azure.requests] == ["login.microsoftonline.us", "gov.vault.usgovcloudapi.net"]
 
 
-async def test_a_virtual_machine_needs_no_secret_and_no_library(azure, monkeypatch):
+async def test_managed_identity_login_needs_no_secret_and_no_azure_library(azure, monkeypatch):
     monkeypatch.setitem(sys.modules, "azure", None)
     azure.run_on_vm()
     azure.host_identities.append(identity := azure.add_user_identity("web", "node"))
@@ -72,7 +72,7 @@ async def test_a_virtual_machine_needs_no_secret_and_no_library(azure, monkeypat
         await find_groups(connect())
 
 
-async def test_a_missing_identity_differs_from_an_outage(azure):
+async def test_missing_managed_identity_is_distinguished_from_an_outage(azure):
     with pytest.raises(SystemRejected, match=r"client_secret is not set.*Identity not found"):
         await find_groups(connect())
     azure.inject("/metadata", status=410)
@@ -116,7 +116,7 @@ def test_invalid_settings_are_rejected(settings, message):
 
 
 @given(st.lists(st.text("a./?#%2eE \\é", min_size=1, max_size=6), min_size=1, max_size=4))
-def test_a_resource_id_reaches_exactly_its_own_path(segments):
+def test_resource_id_cannot_alter_the_url_path_or_add_a_query(segments):
     resource_id = "/".join(segments).strip("/")
     try:
         url = URL("https://host" + quote_resource_id(resource_id))
@@ -129,5 +129,5 @@ def test_a_resource_id_reaches_exactly_its_own_path(segments):
 @pytest.mark.parametrize(
     ("alias", "name"), [("AzureCloud", "AzurePublicCloud"), ("AZUREUSGOVERNMENT", "AzureUSGovernmentCloud")]
 )
-def test_names_of_the_azure_cli_select_their_clouds(alias, name):
+def test_cloud_names_of_the_azure_cli_are_accepted_as_aliases(alias, name):
     assert find_environment(alias).name == name

@@ -25,7 +25,7 @@ def credential(application):
         yield credential
 
 
-async def test_token_requests_match(azure, application, credential):
+async def test_token_requests_match_those_of_azure_identity(azure, application, credential):
     from azure.core.exceptions import ClientAuthenticationError
     from azure.identity import ClientSecretCredential
 
@@ -42,7 +42,7 @@ async def test_token_requests_match(azure, application, credential):
         wrong.get_token("https://graph.microsoft.com/.default")
 
 
-async def test_metadata_requests_match(azure, application):
+async def test_metadata_service_requests_match_those_of_azure_identity(azure, application):
     from azure.identity.aio import ManagedIdentityCredential
 
     identity = azure.run_on_vm()

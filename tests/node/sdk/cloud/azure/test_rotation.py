@@ -56,7 +56,7 @@ async def mount(azure, request):
         yield mount
 
 
-async def test_only_the_replaced_secret_is_removed_ten_minutes_later(mount):
+async def test_rotation_removes_only_the_replaced_secret_after_ten_minutes(mount):
     await mount.write(root_password_ttl="24h")
     for expiry in ("2023-11-15T22:13:20Z", "2023-11-15T22:23:21Z"):
         old_secret = mount.secret
@@ -118,7 +118,7 @@ async def test_a_pending_secret_of_a_replaced_application_is_removed(mount, azur
     assert [password.name for password in passwords] == ["initial", "of the seal"]
 
 
-async def test_disabling_the_mount_removes_the_replaced_secret_at_once(mount):
+async def test_disabling_the_mount_removes_the_replaced_secret_immediately(mount):
     await mount.rotate()
     new_secret = mount.secret
     await mount.disable()
@@ -179,7 +179,7 @@ async def test_failed_rotation_reports_its_cause(mount):
         await mount.write(rotation_period="1h")
 
 
-async def test_password_of_a_failed_call_is_removed_with_the_old_one(mount, azure):
+async def test_password_created_by_a_failed_call_is_removed_with_the_old_one(mount, azure):
     azure.inject("addPassword", status=503, is_after=True)
     await mount.rotate()
     assert len(mount.passwords) == 4

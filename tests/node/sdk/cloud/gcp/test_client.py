@@ -57,7 +57,7 @@ async def test_a_token_is_reused_until_it_expires_or_the_key_changes(gcp, key, c
     assert len(gcp.tokens) == 3
 
 
-async def test_errors_report_their_cause(gcp, key, client):
+async def test_permission_credential_and_throttling_errors_are_distinguished(gcp, key, client):
     key.account.permissions.clear()
     with pytest.raises(CloudError, match=r"read an account: PERMISSION_DENIED: Permission 'iam\.serviceAccounts\.get'"):
         await read_account(client)

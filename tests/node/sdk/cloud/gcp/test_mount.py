@@ -78,7 +78,7 @@ async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(
 
 
 @pytest.mark.parametrize(("mount", "path"), [("sys/auth/other", "auth/other"), ("sys/mounts/other", "other")])
-async def test_disabling_the_mount_deletes_the_replaced_key_at_once(node, gcp, account, mount, path):
+async def test_disabling_the_mount_deletes_the_replaced_key_immediately(node, gcp, account, mount, path):
     foreign = await read_key_id(node)
     await node.request("update", mount, type="gcp")
     await node.request("update", f"{path}/config", credentials=gcp.iam.add_key(account).file)
@@ -112,7 +112,7 @@ async def test_a_rotation_that_missed_its_window_waits_for_the_next(node):
     assert await read_key_id(node) != first
 
 
-async def test_another_endpoint_needs_the_credentials_again(node, gcp, account):
+async def test_changing_a_custom_endpoint_requires_the_credentials_again(node, gcp, account):
     proxy, key = {"iam": f"{gcp.url}/proxy"}, gcp.iam.add_key(account).file
     with pytest.raises(BadRequest, match="provide credentials too"):
         await node.request("update", CONFIG, custom_endpoint=proxy)
@@ -126,7 +126,7 @@ async def test_another_endpoint_needs_the_credentials_again(node, gcp, account):
 
 
 @pytest.mark.parametrize("lag", [0, 60], ids=["switched", "pending"])
-async def test_a_rotated_key_is_not_used_with_an_endpoint_of_other_credentials(node, gcp, account, lag):
+async def test_rotated_key_is_not_sent_to_an_endpoint_configured_with_other_credentials(node, gcp, account, lag):
     other = gcp.iam.add_account("other")
     key = SigningKey(material=1, account=other, id=await read_key_id(node) if lag else "another")
     gcp.lag_seconds = lag

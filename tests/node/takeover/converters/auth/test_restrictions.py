@@ -43,7 +43,7 @@ OMITTED_MOUNTS = [
 ]
 
 
-def test_unsupported_role_is_omitted_and_a_lost_restriction_omits_its_mount(tmp_path):
+def test_unsupported_role_is_omitted_and_an_unsupported_restriction_omits_the_whole_mount(tmp_path):
     storage = SourceStorage()
     expected = set()
     for number, (mount_type, key, value) in enumerate(OMITTED_ITEMS + OMITTED_MOUNTS):
@@ -109,7 +109,7 @@ LEGACY_RECORDS = [
 ]
 
 
-async def test_legacy_fields_apply_as_in_vault(tmp_path):
+async def test_legacy_role_fields_are_converted_as_in_vault(tmp_path):
     storage = SourceStorage()
     for number, (mount_type, key, value, _) in enumerate(LEGACY_RECORDS):
         storage.mount(f"auth/{number}/", mount_type).put(key, value)

@@ -24,7 +24,7 @@ def pin(storage, name, version):
     storage.put(f"core/plugin-catalog/pinned/secret/{name}", {"name": name, "type": 3, "version": version})
 
 
-async def test_external_mounts_keep_their_records_and_only_their_namespaces_get_the_plugin(tmp_path):
+async def test_external_plugin_mounts_keep_their_records_and_the_plugin_is_allowed_only_in_their_namespaces(tmp_path):
     (tmp_path / "vault-plugin-auth-oci").write_bytes(b"binary")
     (tmp_path / "vault-plugin-secrets-kv").write_bytes(b"binary")
     storage = SourceStorage()

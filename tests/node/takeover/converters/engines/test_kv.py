@@ -27,7 +27,7 @@ def put_secret(mount, name, bodies, fields=()):
             mount.put(f"b/versions/{digest[:3]}/{digest[3:]}", encode_protobuf({1: body}))
 
 
-async def test_secret_is_carried_completely_or_omitted_by_name(tmp_path):
+async def test_secret_is_carried_completely_or_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     mount = mount_versioned(storage.namespace("team"))
     put_secret(mount, "large", [f'{{"a":"{"x" * 900_000}"}}'] * 10)

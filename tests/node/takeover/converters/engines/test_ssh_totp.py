@@ -16,7 +16,7 @@ SIGNING = {"key_type": "ca", "allow_user_certificates": True}
 OTP = {"key_type": "otp", "default_user": "ann"}
 
 
-async def test_legacy_ssh_records_keep_their_meaning(tmp_path):
+async def test_legacy_ssh_ca_and_role_records_are_converted(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("ssh/", "ssh")
     private = rsa.generate_private_key(65537, 2048)

@@ -23,7 +23,7 @@ def put_key(mount, name, count=1, version=(), **fields):
     mount.put(f"archive/{name}", {"keys": [{"key": None}, *[entry] * count]})
 
 
-async def test_key_is_carried_with_all_versions_or_omitted_by_name(tmp_path):
+async def test_key_is_carried_with_all_versions_or_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("transit/", "transit")
     mount.put("config/keys", {"disable_upsert": True})
@@ -48,7 +48,7 @@ async def test_key_is_carried_with_all_versions_or_omitted_by_name(tmp_path):
     assert "s3cret" not in str(node.report)
 
 
-def test_invalid_name_wrong_wrapping_key_and_a_mount_that_would_upsert_are_omitted(tmp_path):
+def test_key_with_an_invalid_name_invalid_wrapping_key_and_mount_with_invalid_config_are_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("upsert/", "transit").put("config/keys", {"disable_upsert": "yes"})
     mount = storage.mount("transit/", "transit")

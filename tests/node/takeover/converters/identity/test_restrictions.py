@@ -102,7 +102,7 @@ async def test_members_of_an_omitted_group_are_denied_everything(tmp_path):
     assert list(list_reasons(node.report)) == [f"identity/group/id/{make_id(number)}" for number in (13, 14, 15, 16)]
 
 
-async def test_members_from_an_ancestor_stay_and_those_from_a_descendant_lose_all_access(tmp_path):
+async def test_group_members_from_an_ancestor_namespace_are_kept_and_those_from_a_descendant_are_denied(tmp_path):
     storage = SourceStorage()
     team = storage.namespace("team")
     put_identity(
@@ -132,7 +132,7 @@ def test_corrupt_record_that_may_restrict_access_stops_the_takeover(tmp_path, ke
         plan(storage, tmp_path)
 
 
-async def test_mfa_enforcement_is_kept_without_its_method_and_applies_in_descendants(tmp_path):
+async def test_mfa_enforcement_is_kept_if_its_method_is_omitted_and_applies_in_descendants(tmp_path):
     storage = SourceStorage()
     team = storage.namespace("team")
     for namespace in (storage, team):

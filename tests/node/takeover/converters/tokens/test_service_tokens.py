@@ -92,7 +92,7 @@ async def test_children_follow_their_parents_in_any_key_order_and_across_namespa
         assert not lookup(node, guest_child, tenant)
 
 
-def test_token_whose_parent_may_be_the_unreadable_record_is_omitted(tmp_path):
+def test_token_is_omitted_if_its_parent_may_be_an_unreadable_record(tmp_path):
     storage = SourceStorage()
     put_token(storage, parent=put_token(storage, salted_id="hz"), salted_id="ha")
     storage.records["sys/token/id/hz"] += b"!"
