@@ -41,12 +41,12 @@ def node(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeNode:
 
 
 @pytest.mark.parametrize("count", [50_000, 105_000])
-def test_a_count_within_the_tolerance_passes(node: FakeNode, count: int) -> None:
+def test_instruction_count_within_the_tolerance_passes(node: FakeNode, count: int) -> None:
     node.count = count
     assert instructions.main([]) == 0
 
 
-def test_a_count_beyond_the_tolerance_fails_and_is_named(node: FakeNode) -> None:
+def test_instruction_count_beyond_the_tolerance_fails_and_reports_the_case(node: FakeNode) -> None:
     node.count = 105_001
     with pytest.raises(SystemExit, match=r"over budget: kv-read\. "):
         instructions.main([])

@@ -73,7 +73,7 @@ def test_non_2xx_responses_are_counted_by_status():
 
 
 @pytest.mark.parametrize("connections", [1, 3, 32, 200])
-def test_connections_share_the_requests(connections):
+def test_requests_are_distributed_over_the_connections(connections):
     requests = [b"%d" % number for number in range(100)]
     shares = [select_requests(requests, number, connections) for number in range(connections)]
     assert all(shares)

@@ -25,7 +25,9 @@ GRANTED = respond(body={"auth": {"client_token": "t"}})
         (lambda file: auth.radius("ann", "s"), "radius/login/ann", {"password": "s"}),
     ],
 )
-async def test_each_method_sends_its_request_without_a_token(scripted, session, tmp_path, create, path, body):
+async def test_each_auth_method_sends_its_login_request_without_a_token(
+    scripted, session, tmp_path, create, path, body
+):
     (tmp_path / "file").write_bytes(b"\xef\xbb\xbfs\r\n")
     scripted.script(f"auth/{path}", GRANTED)
     assert (await create(tmp_path / "file").log_in(session)).auth["client_token"] == "t"

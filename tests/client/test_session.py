@@ -84,7 +84,7 @@ async def test_delays_follow_the_backoff_and_retry_after(scripted, client):
     assert client.clock.sleeps == [0.25, 7, 0.05, 1, 2, 4, 8]
 
 
-async def test_a_stale_standby_is_retried_for_two_seconds_even_without_retries(scripted, client):
+async def test_stale_standby_is_retried_for_two_seconds_even_if_retries_are_disabled(scripted, client):
     scripted.script("a", fail(412))
     with pytest.raises(RequestRejected):
         await client.request("GET", "a", retries=0)

@@ -41,7 +41,7 @@ def test_peer_is_trusted_only_with_a_certificate_that_a_trusted_ca_signed():
 
 
 @pytest.mark.parametrize(("ca_age_days", "validity_days"), [(0, 30), (3640, 10)])
-def test_node_certificate_is_no_ca_and_expires_after_30_days_or_with_its_ca(ca_age_days, validity_days):
+def test_node_certificate_is_not_a_ca_and_expires_after_30_days_or_with_its_ca(ca_age_days, validity_days):
     credentials = issue_node_certificate(generate_ca(NOW - ca_age_days * DAY), "n1", NOW)
     certificate = x509.load_pem_x509_certificate(credentials.certificate)
     assert certificate.not_valid_after_utc.timestamp() == NOW + validity_days * DAY

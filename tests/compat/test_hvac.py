@@ -300,7 +300,9 @@ def test_generic_calls_read_write_list_and_delete(root: hvac.Client, kv1: str) -
     assert root.list(kv1) is None
 
 
-def test_policies_are_managed(root: hvac.Client, open_client: Open, kv2: str, policy: str) -> None:
+def test_policies_can_be_written_read_listed_and_deleted(
+    root: hvac.Client, open_client: Open, kv2: str, policy: str
+) -> None:
     assert policy in root.sys.list_policies()["data"]["policies"]
     assert f"{kv2}/data/team/*" in root.sys.read_policy(policy)["data"]["rules"]
     client = open_client(root.auth.token.create(policies=[policy], ttl="5m")["auth"]["client_token"])

@@ -113,7 +113,7 @@ class TestOpenBao(ImportSuite):
         assert list_paths(report, "problems").keys() == {"secret/hr/", "secret/hr/pay", "secret/hidden"}
         assert target.get("secret/data/hr/pay")["data"] == {"k": MARKED}
 
-    def test_a_mount_that_was_replaced_on_the_source_deletes_nothing(self, source, target, tmp_path):
+    def test_replacing_a_mount_on_the_source_deletes_nothing_on_the_target(self, source, target, tmp_path):
         source.post("secret/data/a", data={"k": MARKED})
         importer = Importer(source, target, tmp_path)
         importer.run("-yes")

@@ -47,7 +47,7 @@ def test_linearizable_history_passes():
         ([read(0, 0, 3), FIRST], {1: 1}, "not linearizable"),
     ],
 )
-def test_violation_is_detected(operations, final, message):
+def test_linearizability_violation_is_detected(operations, final, message):
     with pytest.raises(Violation, match=message):
         check(*operations, final=final)
 

@@ -102,7 +102,7 @@ def test_audit_log_of_the_founder_verifies(cluster):
 
 
 @pytest.mark.slow
-def test_raft_nodes_wait_until_they_reach_all_others(cluster):
+def test_raft_nodes_wait_for_all_peers_before_they_initialize_a_cluster(cluster):
     first, second, third = cluster
     cluster.start(third)
     cluster.pause(third)

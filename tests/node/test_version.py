@@ -14,7 +14,7 @@ def test_the_server_and_the_cli_report_vault_1_21():
     assert format_version_line().startswith(f"Vault v{version} ")
 
 
-def test_the_server_and_the_cli_name_the_installed_build():
+def test_server_and_cli_report_the_installed_build():
     installed = metadata.version("strongroom")
     assert f"1.21.0+strongroom.{installed.replace('+', '.')}.ent" == PRODUCT_VERSION
     assert format_version_line().endswith(f"(strongroom {installed})")

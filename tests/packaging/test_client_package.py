@@ -70,14 +70,14 @@ def test_the_wheel_holds_only_the_client_and_needs_only_h11(tmp_path):
     assert ours["project"]["dependencies"] == [line for line in servers["project"]["dependencies"] if "h11" in line]
 
 
-def test_the_readme_example_prints_what_the_readme_says(dev_server, tmp_path):
+def test_readme_example_prints_the_documented_output(dev_server, tmp_path):
     assert run_example(sys.executable, dev_server, tmp_path) == read_blocks("text")[0]
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(INSTALL_TIMEOUT_SECONDS)
 @pytest.mark.parametrize("source", ["wheel", "git"])
-def test_the_installed_client_runs_the_readme_and_passes_strict_type_checks(dev_server, tmp_path, source):
+def test_installed_client_runs_the_readme_example_and_passes_strict_type_checks(dev_server, tmp_path, source):
     (install,) = read_blocks("sh")
     if source == "wheel":
         install = f"pip install {build_wheel(tmp_path)}"

@@ -39,7 +39,7 @@ def test_every_requirement_has_hashes() -> None:
         assert not [entry.split()[0] for entry in entries if "--hash=sha256:" not in entry]
 
 
-def test_no_requirement_names_a_registry() -> None:
+def test_lock_files_reference_no_package_index() -> None:
     for name in LOCKS:
         assert "://" not in (PROJECT / name).read_text()
     hosts = set(re.findall(r"https?://([^/\"]+)", (PROJECT / "uv.lock").read_text()))

@@ -78,7 +78,7 @@ def test_invariants_hold_when_nodes_skip_the_raft_steps_around_a_sync() -> None:
     assert acknowledged > 200
 
 
-def test_a_seed_gives_the_same_run() -> None:
+def test_same_seed_reproduces_the_same_run() -> None:
     runs = []
     for _ in range(2):
         world = World(11)

@@ -27,5 +27,5 @@ def test_a_secondary_always_has_the_primarys_records_at_its_position():
 
 
 @pytest.mark.slow
-def test_a_seed_gives_the_same_run():
+def test_same_seed_reproduces_the_same_run():
     assert simulate(start=3, seeds=1) == simulate(start=3, seeds=1)

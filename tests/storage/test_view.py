@@ -152,7 +152,7 @@ async def test_sealing_clears_the_object_cache(vault: Any) -> None:
 @pytest.mark.integration
 @settings(max_examples=30)
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.none() | st.binary(max_size=2)), max_size=20))
-def test_get_checked_matches_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
+def test_get_checked_returns_the_same_value_as_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
     async def run() -> None:
         vault = await create_vault()
         vault.barrier.checked._budget.bytes_max = 4096

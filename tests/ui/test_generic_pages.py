@@ -45,7 +45,7 @@ def test_every_builtin_type_has_a_test_item():
 
 
 @pytest.mark.parametrize("kind", limit_cases(ITEMS, 3))
-def test_an_item_is_created_read_and_deleted(tab, api, kind):
+def test_item_is_created_read_and_deleted_through_the_generated_pages(tab, api, kind):
     folder, values = ITEMS[kind]
     mount, name = kind if kind in {"auth/token", "identity"} else unique(kind), unique("item")
     if mount != kind:

@@ -117,7 +117,7 @@ def test_a_tab_that_missed_the_logout_does_not_resume_the_login(open_tab, api):
     assert token not in first.page.evaluate(READ_STORAGE)
 
 
-def test_the_server_can_forbid_storing_the_token(open_tab, api):
+def test_server_setting_disables_storing_the_token_in_the_browser(open_tab, api):
     token = api.create_token('path "secret/*" { capabilities = ["list"] }')
     tab = open_tab()
     marked = '<meta name="disable-session-storage"><title>'

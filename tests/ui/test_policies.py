@@ -6,7 +6,7 @@ from support.harness.clients.browser import unique
 VALID_RULE = 'path "a" {\n  capabilities = ["read"]\n}\n'
 
 
-def test_editor_shows_errors_at_their_line_and_warns_before_it_saves_a_kv_mistake(open_tab, api):
+def test_editor_shows_errors_at_their_line_and_warns_before_saving_a_wrong_kv_path(open_tab, api):
     name, tab = unique("mistake"), open_tab(bypass_csp=True)
     tab.allow("status of 400")
     tab.log_in(api.token, "sys/policies/acl/?view=edit")

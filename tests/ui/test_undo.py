@@ -111,7 +111,7 @@ def test_one_keystroke_undoes_a_change(tab, api, name):
     assert read() == before
 
 
-def test_the_shortcut_writes_nothing_from_another_page_or_from_a_form(tab, api):
+def test_undo_shortcut_writes_nothing_from_another_page_or_from_a_form(tab, api):
     path, read, before = apply_change(tab, api, CHANGES["new version"])
     mount, changed, status = path.partition("/")[0], read(), tab.page.get_by_role("status")
     api.write(f"{mount}/data/b", data={"x": "1", "y": "2"})

@@ -73,7 +73,7 @@ def test_unsupported_server_version_or_replication_mode_is_rejected(changes, nam
 
 
 @pytest.mark.parametrize("name", ["read_only", "innodb_read_only"])
-def test_a_replica_is_recognized_by_either_variable(name):
+def test_replica_is_detected_by_either_server_variable(name):
     assert name in VARIABLES
     assert not assess_server(SAFE | {name: "OFF"}).is_read_only
     assert assess_server(SAFE | {name: "ON"}).is_read_only

@@ -37,7 +37,7 @@ def running_client(command, token, tmp_path, **variables):
             client.kill()
 
 
-def test_vault_cli_receives_filtered_events_of_a_descendant(server, tmp_path):
+def test_vault_cli_receives_filtered_events_of_a_descendant_namespace(server, tmp_path):
     options = ["-namespaces=other", "-namespaces=team", "-filter=data_path == secret/data/app"]
     command = [find_program("vault", "vault"), "events", "subscribe", *options, "kv-v2/data-*"]
     with running_client(command, server.cluster.token, tmp_path, VAULT_ADDR=server.node.address) as client:

@@ -190,7 +190,7 @@ def directory(source):
 
 
 @pytest.mark.slow
-def test_directory_user_gets_the_same_policies(server, directory):
+def test_ldap_user_gets_the_same_policies_after_the_takeover(server, directory):
     reads, auth = directory
     assert_carried(server, reads)
     assert_same_login(server, auth, "auth/staff/login/ann", password="ann-pw")
@@ -210,7 +210,7 @@ def radius(source):
 
 
 @pytest.mark.slow
-def test_radius_user_gets_the_same_policies(server, radius):
+def test_radius_user_gets_the_same_policies_after_the_takeover(server, radius):
     assert_carried(server, radius)
     if not server.is_reference:  # this RADIUS server ignores Vault's requests, which are not signed
         assert log_in(server, "auth/vpn/login/ann", password="ann-pw")["policies"] == ["a", "b", "c"]

@@ -19,7 +19,7 @@ def users(source):
     return write_all(source, "auth/passwords", bodies), log_in(source, "auth/passwords/login/ann", password="secret")
 
 
-def test_password_works_and_bound_cidrs_apply(server, users):
+def test_password_works_and_bound_cidrs_apply_after_the_takeover(server, users):
     reads, before = users
     assert_carried(server, reads)
     after = log_in(server, "auth/passwords/login/ann", password="secret")

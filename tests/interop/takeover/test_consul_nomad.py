@@ -38,7 +38,7 @@ def acl(source):
 
 
 @pytest.mark.slow
-def test_new_token_gets_the_same_permissions(server, acl):
+def test_new_consul_token_gets_the_same_permissions_after_the_takeover(server, acl):
     assert_same_reads(server, acl.reads)
     assert server.list_omitted("consul/") == {}
     token = acl.agent.call("GET", "acl/token/self", token=server.get("consul/creds/app")["token"])[1]
@@ -66,7 +66,7 @@ def nomad(source):
     return SimpleNamespace(agent=agent, reads=reads, lease=source.call("GET", "nomad/creds/app"))
 
 
-def test_new_nomad_token_gets_the_same_permissions(server, nomad):
+def test_new_nomad_token_gets_the_same_permissions_after_the_takeover(server, nomad):
     assert_same_reads(server, nomad.reads)
     assert server.list_omitted("nomad/") == {}
     token = nomad.agent.call("GET", "acl/token/self", token=server.get("nomad/creds/app")["secret_id"])[1]

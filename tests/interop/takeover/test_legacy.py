@@ -133,7 +133,7 @@ def assert_same_auth(after, before):
         assert after[name] == before[name], name
 
 
-def test_old_password_gives_the_same_token_and_bound_cidrs_apply(server, old_logins):
+def test_legacy_password_yields_the_same_token_settings_and_bound_cidrs_apply(server, old_logins):
     assert_same_auth(log_in(server, "auth/legacy-users/login/ann", password="x"), old_logins.user)
     assert renew_for_hours(server, old_logins.user["client_token"]) == 2
     assert try_login(server, "auth/legacy-users/login/remote", password="x") == 403

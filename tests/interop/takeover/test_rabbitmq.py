@@ -29,7 +29,7 @@ def broker(source):
     return SimpleNamespace(fake=fake, reads=reads, lease=source.call("GET", "mq/creds/app"))
 
 
-def test_new_user_gets_the_same_permissions(server, broker):
+def test_new_rabbitmq_user_gets_the_same_permissions_after_the_takeover(server, broker):
     if not server.is_reference:  # with another estate's audit device, Vault fails to read a role that has topics
         assert_same_reads(server, broker.reads)
     assert server.list_omitted("mq/") == {}

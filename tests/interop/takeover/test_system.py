@@ -59,7 +59,7 @@ def test_rate_limits_and_their_exemptions_apply(server, settings):
     assert [server.status("GET", "limited/free") for _ in range(3)] == [404] * 3
 
 
-def test_password_policy_generates_passwords(server, password_policy):
+def test_carried_password_policy_generates_passwords(server, password_policy):
     assert re.fullmatch(r"\d{9}", server.get("sys/policies/password/digits/generate")["password"])
 
 

@@ -141,7 +141,7 @@ def test_key_that_was_wrapped_for_the_old_server_can_be_imported(server, keys):
     run_checks(server, use_key(server, "late"))
 
 
-def test_report_names_convergent_keys(server, keys):
+def test_takeover_report_lists_convergent_keys(server, keys):
     assert server.is_reference or list(server.list_omitted("transit/", "changed")) == ["transit/keys/convergent"]
 
 
@@ -168,7 +168,7 @@ def external_keys(source):
     return {"checks": checks, "reads": reads | record_reads(source, config, ["keys/aes"])}
 
 
-def test_external_keys_work_with_their_grants(server, external_keys):
+def test_carried_external_keys_work_with_their_grants(server, external_keys):
     assert_identical_reads(server, external_keys["reads"])
     assert server.list_omitted("sys/external-keys/") == server.list_omitted("hsm/") == {}
     run_checks(server, external_keys["checks"])

@@ -64,7 +64,7 @@ def assert_root_rotation_is_scheduled(target, postgresql):
     target.cluster.wait(lambda: not has_initial_password(postgresql, "rotated"), "the root password is rotated")
 
 
-def test_enterprise_settings_take_effect(terraform, strongroom_target, postgresql_variable):
+def test_enterprise_only_settings_are_applied_through_terraform(terraform, strongroom_target, postgresql_variable):
     terraform.apply()
 
     assert has_initial_password(postgresql_variable, "app")

@@ -16,7 +16,7 @@ def get_mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_a_new_file_gets_its_directories_and_the_default_mode(tmp_path):
+def test_new_file_is_created_with_its_parent_directories_and_the_default_mode(tmp_path):
     path = tmp_path / "a" / "b" / "file"
     assert replace_file(path, b"one", FileOptions())
     assert (path.read_bytes(), get_mode(path)) == (b"one", 0o644)

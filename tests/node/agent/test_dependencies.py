@@ -53,7 +53,7 @@ async def test_template_sends_one_controlled_request_and_renders_after_its_appro
     assert request["accessor"] in log.getvalue()
 
 
-async def test_a_revoked_token_is_replaced_with_its_leases(app):
+async def test_revoked_token_and_its_leases_are_replaced(app):
     app.put("a", "MARKED-1")
     config = app.configure(app.template("lease", add_leased_secret(app)), app.template("static", app.value_of("a")))
     async with running_agent(config) as agent:
@@ -114,7 +114,7 @@ async def test_a_rejected_write_does_not_log_its_arguments(app, log):
     assert "status 400" in log.getvalue()
 
 
-async def test_a_kv_write_is_sent_once(app):
+async def test_kv_write_in_a_template_is_sent_only_once(app):
     contents = f'{{{{ with secret "secret/{app.name}/new" "a=MARKED" }}}}{{{{ .Data.version }}}}{{{{ end }}}}'
     app.put("a", "1")
     config = app.configure(app.template("out", contents + app.value_of("a")), "template_config { watch = false }")
@@ -124,7 +124,7 @@ async def test_a_kv_write_is_sent_once(app):
         assert await wait_for_new(agent, app, "out", "11", step=50) == "12"
 
 
-async def test_without_the_watch_a_secret_is_polled(app):
+async def test_secret_is_polled_if_the_watch_is_unavailable(app):
     app.put("a", "1")
     clock = ManualClock()
     config = app.configure(app.template("out", app.value_of("a")), "template_config { watch = false }")

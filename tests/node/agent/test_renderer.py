@@ -19,7 +19,7 @@ def count_runs(app) -> str:
     return f'command = "echo run >> {app.directory}/runs"'
 
 
-async def test_each_change_arrives_through_the_watch(app):
+async def test_each_secret_change_is_rendered_through_the_watch(app):
     app.put("a", "MARKED-0")
     async with running_agent(app.configure(app.template("out/a", app.value_of("a"), 'perms = "0400"'))) as agent:
         for number in range(3):
@@ -85,7 +85,7 @@ async def test_a_command_gets_the_filtered_environment(app):
     assert app.read("env") == "1,,a=b\n"
 
 
-async def test_wait_delays_rendering_a_change(app):
+async def test_wait_setting_delays_rendering_a_change(app):
     app.put("a", "1")
     clock = ManualClock()
     config = app.configure(

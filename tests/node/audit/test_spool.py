@@ -111,7 +111,7 @@ def zero_bytes(directory, offset, count):
         file.write(bytes(count))
 
 
-def test_write_whose_first_sector_missed_the_disk_is_truncated(directory):
+def test_write_whose_first_sector_was_not_persisted_is_truncated(directory):
     writer = open_spool(directory)
     writer.append([(A, encode_record(0))])
     acknowledged_end = writer.end

@@ -68,7 +68,7 @@ def run_drill(strongroom, *words):
     return strongroom("operator", "drill", "step-down", "-yes", "-max-gap=5m", *words)
 
 
-def test_without_yes_only_the_plan_is_printed(strongroom, vault):
+def test_drill_prints_only_the_plan_without_the_yes_flag(strongroom, vault):
     outcome = strongroom("operator", "drill", "silence", "-seconds=4")
     assert outcome.code == 2
     assert "the active node, n0 at http://127.0.0.1:1, goes silent for 4 s" in outcome.out

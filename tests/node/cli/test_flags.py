@@ -64,7 +64,7 @@ def test_single_dash_is_a_positional_argument() -> None:
     assert parse("-", "-f").arguments == ["-"]
 
 
-def test_values_may_look_like_flags() -> None:
+def test_flag_value_may_start_with_a_dash() -> None:
     parsed = parse("-limit", "-5", "-field", "-f")
     assert parsed.flags.get_int("limit") == -5
     assert parsed.flags.get_string("field") == "-f"

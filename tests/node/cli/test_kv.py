@@ -169,7 +169,7 @@ def test_kv_rollback_to_a_deleted_or_destroyed_version_fails(strongroom, v2: Fak
     assert (outcome.code, outcome.err) == (2, f"Cannot roll back to a version that has been {word}\n")
 
 
-def test_kv_metadata_get_put_patch_and_delete(strongroom, v2: FakeVault) -> None:
+def test_kv_metadata_commands_get_put_patch_and_delete_metadata(strongroom, v2: FakeVault) -> None:
     versions = {str(number): {"created_time": "t", "deletion_time": "", "destroyed": False} for number in (10, 9)}
     v2.add_response(
         "GET", "secret/metadata/b", {"data": {"max_versions": 0, "current_metadata_version": 0, "versions": versions}}

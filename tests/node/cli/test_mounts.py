@@ -130,7 +130,7 @@ def test_move_polls_the_migration_until_it_finishes(
     assert vault.requests[-2].json == {"from": "auth/a/", "to": "auth/b/"}
 
 
-def test_audit_list_enable_and_disable(strongroom, vault: FakeVault) -> None:
+def test_audit_commands_list_enable_and_disable_devices(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "sys/audit", {"data": {}})
     outcome = strongroom("audit", "list")
     assert (outcome.code, outcome.out) == (2, "No audit devices are enabled.\n")
@@ -156,7 +156,7 @@ def test_audit_list_enable_and_disable(strongroom, vault: FakeVault) -> None:
     assert "audit type missing" in strongroom("audit", "enable").err
 
 
-def test_policy_write_read_list_and_delete(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_policy_commands_write_read_list_and_delete_policies(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     path = tmp_path / "p.hcl"
     path.write_text('path "x" {}')
     vault.add_response("PUT", "sys/policies/acl/app", status=204)
@@ -185,7 +185,7 @@ def test_path_help_prints_text_or_openapi(strongroom, vault: FakeVault) -> None:
     assert strongroom("path-help", "-format=json", "secret").out == '{"a":2,"b":1}\n'
 
 
-def test_plugin_list_info_and_reload(strongroom, vault: FakeVault) -> None:
+def test_plugin_commands_list_describe_and_reload_plugins(strongroom, vault: FakeVault) -> None:
     detailed = [
         {"type": "secret", "name": "kv", "version": "v1"},
         {"type": "auth", "name": "userpass", "version": "v1"},
@@ -204,7 +204,7 @@ def test_plugin_list_info_and_reload(strongroom, vault: FakeVault) -> None:
     assert strongroom("plugin", "reload", "-plugin=x").out == "Success! Reloaded plugin: x\n"
 
 
-def test_namespace_list_lookup_and_create(strongroom, vault: FakeVault) -> None:
+def test_namespace_commands_list_look_up_and_create_namespaces(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("namespace", "list")
     assert (outcome.code, outcome.err) == (2, "No namespaces found\n")
     assert strongroom("namespace", "lookup", "a").err == "Namespace not found\n"

@@ -314,7 +314,7 @@ def test_members_table_fits_the_terminal_width(strongroom, vault: FakeVault) -> 
     ]
 
 
-def test_raft_list_peers_remove_promote_demote_and_join(strongroom, vault: FakeVault) -> None:
+def test_raft_commands_list_remove_promote_demote_and_join_peers(strongroom, vault: FakeVault) -> None:
     server = {"node_id": "n1", "address": "127.0.0.1:8201", "leader": True, "voter": True}
     vault.add_response("GET", "sys/storage/raft/configuration", {"data": {"config": {"servers": [server]}}})
     assert strongroom("operator", "raft", "list-peers").out == (
@@ -345,7 +345,7 @@ def test_list_peers_fails_without_raft_storage(strongroom, vault: FakeVault) -> 
     assert strongroom("operator", "raft", "autopilot", "state").code == 0
 
 
-def test_autopilot_state_and_set_config(strongroom, vault: FakeVault) -> None:
+def test_autopilot_commands_print_the_state_and_set_the_config(strongroom, vault: FakeVault) -> None:
     server = {"id": "n1", "name": "n1", "address": "a:1", "status": "leader", "node_status": "alive", "healthy": True}
     state = {"healthy": True, "failure_tolerance": 0, "leader": "n1", "voters": ["n1"], "servers": {"n1": server}}
     vault.add_response("GET", "sys/storage/raft/autopilot/state", {"data": state})

@@ -50,7 +50,7 @@ def test_reissue_keeps_the_constraints_of_its_template(vault):
     )
 
 
-def test_issue_verify_sign_reissue_and_list_intermediates_across_two_mounts(vault):
+def test_pki_commands_issue_verify_reissue_and_list_intermediates_across_two_mounts(vault):
     root, intermediate = "cli-root/issuer/default", "cli-pki/issuer/one"
     code, out, err = vault(
         "pki", "issue", "-issuer_name=one", root, "cli-pki", "common_name=One", "key_type=ec", "ttl=300h", "ou=Web"

@@ -33,7 +33,7 @@ def test_store_replaces_a_world_readable_file(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == [".vault-token"]
 
 
-def test_planted_symlink_is_not_followed(tmp_path: Path) -> None:
+def test_symlink_at_the_token_path_is_not_followed(tmp_path: Path) -> None:
     """An attacker with write access to the directory must not be able to redirect the token to another file."""
     target = tmp_path / "theirs"
     target.write_text("")
@@ -131,7 +131,7 @@ def test_unreadable_cli_configuration_is_reported(tmp_path: Path, content: bytes
         load_token_helper({"HOME": str(tmp_path)})
 
 
-def test_external_program_must_be_absolute(tmp_path: Path) -> None:
+def test_token_helper_path_must_be_absolute(tmp_path: Path) -> None:
     (tmp_path / ".vault").write_text('token_helper = "helper"')
     with pytest.raises(TokenHelperFailed, match="absolute"):
         load_token_helper({"HOME": str(tmp_path)})

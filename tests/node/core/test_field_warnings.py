@@ -17,12 +17,12 @@ def warn(**data):
 
 
 @pytest.mark.parametrize("value", EMPTY)
-def test_an_empty_value_is_accepted_without_a_warning(value):
+def test_empty_value_of_an_ignored_field_is_accepted_without_a_warning(value):
     assert not coerce_fields(PATH.fields, {"hsm": value}).get("hsm")
     assert warn(cache=value, hsm=value) is None
 
 
-def test_the_default_is_accepted_without_a_warning():
+def test_default_value_of_an_ignored_field_is_accepted_without_a_warning():
     assert warn(cache=7) is None
 
 

@@ -158,7 +158,7 @@ async def test_tasks_and_periodic_work_of_a_plugin_wait_for_the_activation(node,
 
 
 @pytest.mark.parametrize("path", ["intent", "active"])
-async def test_undeclared_read_of_a_plugin_is_stopped_before_its_external_call(node, path):
+async def test_undeclared_plugin_read_fails_on_hold_before_its_external_call(node, path):
     async def begin(engine, request):
         await engine.system.intend(request, Secret("account", ttl=60)).begin()
 

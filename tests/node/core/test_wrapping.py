@@ -259,7 +259,7 @@ async def test_wrapping_token_in_the_body_is_unwrapped_rather_than_the_one_in_th
     assert await expect_bad_request(node, "sys/wrapping/unwrap", token=body.token) == INVALID_TOKEN
 
 
-async def test_cubbyhole_of_an_ordinary_token_cannot_pose_as_a_wrapped_response(node):
+async def test_cubbyhole_of_an_ordinary_token_is_not_accepted_as_a_wrapped_response(node):
     token = await create_token(node)
     await node.request("update", "cubbyhole/response", token, response="{}")
     await node.request("update", "cubbyhole/wrapinfo", token, creation_time=1, creation_ttl=1, creation_path="x")

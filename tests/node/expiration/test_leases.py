@@ -364,7 +364,7 @@ async def test_engine_can_make_a_lease_non_renewable_at_a_renewal(harness):
         await harness.leases.renew(lease_id, 0, renew_secret, lambda _: LIMITS)
 
 
-async def test_asynchronous_revocation_of_a_token_lease_revokes_the_token_at_once(harness):
+async def test_asynchronous_revocation_of_a_token_lease_revokes_the_token_immediately(harness):
     token, entry = await harness.token()
     await harness.leases.revoke_prefix(entry.lease_id, sync=False)
     assert harness.tokens.lookup(token) is None

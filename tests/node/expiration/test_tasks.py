@@ -63,7 +63,7 @@ async def test_task_is_rescheduled_by_a_new_due_time_and_deleted_by_zero(harness
     assert harness.records() == []
 
 
-async def test_failed_task_backs_off_and_an_outage_counts_no_attempt(harness):
+async def test_failed_task_backs_off_and_an_outage_does_not_count_as_an_attempt(harness):
     engine = FakeEngine(harness, RuntimeError("refused"), RuntimeError("refused"), SystemUnreachable("away"), 1000)
     await schedule(harness, harness.clock() + 1)
     waits = []

@@ -521,7 +521,7 @@ async def test_outcome_header_reports_rejected_only_if_the_request_had_no_effect
 
 
 @pytest.mark.parametrize("operation", ["read", "header", "list", "scan", "help", "update"])
-async def test_standby_without_a_read_index_runs_nothing(monkeypatch, operation) -> None:
+async def test_standby_without_a_read_index_serves_no_request(monkeypatch, operation) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.0)
     harness = GatewayHarness()
     harness.where, harness.is_cut_off = Where.ANY, True

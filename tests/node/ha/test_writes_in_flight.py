@@ -153,7 +153,7 @@ async def test_any_error_that_depended_on_a_failed_write_is_retried(node, held, 
     assert await describe_outcome(pending) == expected
 
 
-async def test_plain_reads_do_not_wait(node, held):
+async def test_read_only_request_does_not_wait_for_writes_in_flight(node, held):
     held.is_holding = True
     first = start_cas_write(node, 1)
     await held.until()

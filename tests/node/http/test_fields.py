@@ -93,7 +93,7 @@ def test_oversized_body_is_rejected_only_without_a_token():
         assert decode_body(body, content_type, JSONLimits())["a"]
 
 
-def test_fractions_decode_as_floats_or_as_strings_without_a_token():
+def test_json_fractions_decode_as_floats_but_as_strings_in_unauthenticated_requests():
     assert decode_body(b'{"a":[1.5,-0.0,1e3,1.9999999999999999999999e-300]}', "", JSONLimits())["a"] == [
         1.5, -0.0, 1000.0, 1.9999999999999999999999e-300,
     ]  # fmt: skip

@@ -36,7 +36,7 @@ async def test_prefix_has_uniform_access_only_if_it_is_uniform_in_every_namespac
     assert [acl.is_uniform(f"kv/{name}/") for name in ("home", "group", "other")] == [False, False, True]
 
 
-async def test_grant_of_either_layer_makes_a_mount_accessible(build_acl):
+async def test_grant_in_either_namespace_acl_makes_a_mount_accessible(build_acl):
     acl = await build_acl(allow("a/home/x", "read") + allow("other/x", "read"), allow("group/x", "read"))
     for check in (acl.has_mount_access, acl.may_grant_below):
         assert [check(prefix) for prefix in ("home/", "group/", "other/")] == [True, True, False]

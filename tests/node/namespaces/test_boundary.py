@@ -179,7 +179,7 @@ async def test_namespace_runtime_cannot_access_root_only_components_or_other_nam
     ("home", "header", "mount"),
     [("a/", "", "a/kv/"), ("a/", "", "a/c/kv/"), ("a/c/", "", "a/c/kv/"), ("a/c/", "a", "c/kv/")],
 )
-async def test_preflight_accepts_a_path_that_leads_into_the_namespace_of_the_token(node, home, header, mount):
+async def test_preflight_accepts_a_path_inside_the_namespace_of_the_token(node, home, header, mount):
     token = await create_token(node, home)
     response = await request_in(node, header, "read", f"sys/internal/ui/mounts/{mount}db", token)
     assert (response.data["path"], response.data["type"]) == (mount, "kv")

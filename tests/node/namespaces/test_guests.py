@@ -48,7 +48,7 @@ async def test_a_group_grants_its_policies_in_its_namespace_and_below(node):
     assert await list_readable(node, ann.client_token) == []
 
 
-async def test_membership_follows_groups_through_several_namespaces(node):
+async def test_group_membership_is_inherited_across_several_namespaces(node):
     ann = await log_in(node)
     staff = await write_group(node, "", "staff", member_entity_ids=[ann.entity_id])
     team = await write_group(node, "a/", "team", member_group_ids=[staff])

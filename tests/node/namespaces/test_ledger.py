@@ -117,7 +117,7 @@ async def test_mounts_and_namespaces_are_limited_in_the_whole_subtree(node):
     assert "negative" in (await node.expect_error("update", "sys/quotas/namespace/a", rate=-1)).messages[0]
 
 
-async def test_a_tenant_at_its_byte_limit_can_shrink_and_revoke_but_not_grow(node):
+async def test_tenant_at_its_byte_limit_can_delete_and_revoke_but_not_add_data(node):
     await node.request("update", "a/sys/mounts/v2", type="kv-v2")
     await node.request("update", "a/v2/data/x", data={"v": "1"})
     admin, counted = await create_token(node, "a/"), await create_token(node, "a/", num_uses=100)

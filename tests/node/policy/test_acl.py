@@ -162,7 +162,7 @@ def test_root_combined_with_other_policies_grants_nothing_extra():
     assert acl.capabilities("a") == ["read"]
 
 
-def test_granting_policies_are_named_per_capability():
+def test_granting_policies_are_reported_per_capability():
     acl = compile_acl(format_rule("a", "read", "list"), format_rule("a", "read"), format_rule("b", "read"))
     assert acl.check(Operation.READ, "a").granting_policies == ("p0", "p1")
     assert acl.check(Operation.LIST, "a").granting_policies == ("p0",)

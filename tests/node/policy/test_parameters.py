@@ -49,7 +49,7 @@ def test_denied_value_is_denied_in_any_representation(name, denied, values):
     assert [value for value in values if is_allowed(name, value, denied=[denied])] == []
 
 
-def test_values_that_are_not_denied_pass():
+def test_parameter_values_that_are_not_denied_are_allowed():
     assert is_allowed("exportable", False, denied=[True])
     assert is_allowed("num_uses", 2, denied=[1])
     assert is_allowed("ttl", "2h", denied=["1h"])

@@ -119,7 +119,7 @@ _RULES = st.builds(
 
 @pytest.mark.integration
 @given(st.lists(st.tuples(_RULES, st.booleans()), max_size=12))
-def test_changed_index_equals_a_rebuilt_one(changes):
+def test_incrementally_updated_quota_index_equals_a_rebuilt_one(changes):
     limits, rules = RateLimits(), {}
     for rule, is_deleted in changes:
         if rule.name in rules:

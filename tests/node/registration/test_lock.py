@@ -38,7 +38,7 @@ def consul(monkeypatch):
         yield fake
 
 
-async def test_lock_has_one_holder_and_passes_on_after_a_step_down(consul):
+async def test_lock_has_one_holder_and_moves_to_the_new_leader_after_a_step_down(consul):
     first, second = Contender(consul, "one"), Contender(consul, "two")
     first.lock.start()
     first.lock.start()

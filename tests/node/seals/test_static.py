@@ -24,7 +24,7 @@ KEY = bytes(range(200, 232))
         base64.b64encode(KEY).rstrip(b"="),
     ],
 )
-def test_key_file_accepts_raw_hex_and_base64(tmp_path, content):
+def test_key_file_accepts_raw_hex_and_base64_keys(tmp_path, content):
     path = tmp_path / "key"
     path.write_bytes(content)
     assert read_key("current_key", f"file://{path}").reveal() == KEY

@@ -27,7 +27,7 @@ def test_plain_listener_gets_the_default_limits():
     assert settings.cors is None
 
 
-def test_tls_proxy_and_limit_settings_reach_the_listener():
+def test_tls_proxy_and_limit_settings_are_passed_to_the_listener():
     settings = build_listener_settings(
         ListenerConfig(
             address="[::1]:1",

@@ -265,7 +265,7 @@ async def test_dev_server_runs_the_requests_of_initialize_stanzas(tmp_path):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("ceremony", ["generate-root/attempt", "rekey/init", "rekey-recovery-key/init"])
-async def test_no_share_completes_a_ceremony_while_there_are_no_recovery_keys(tmp_path, ceremony):
+async def test_every_key_share_is_rejected_by_a_ceremony_until_recovery_keys_exist(tmp_path, ceremony):
     plan = {"secret_shares": 1, "secret_threshold": 1} if "rekey" in ceremony else {}
     async with running_node(write_config(tmp_path, TOKEN)) as node:
         attempt = await call(node, "update", f"sys/{ceremony}", "", **plan)

@@ -18,7 +18,7 @@ def declare_devices(site, *names):
     site.core.audit_manager.reload(DeviceRestrictions(declared=tuple(declarations)))
 
 
-async def test_secondary_writes_to_its_own_file_and_enables_its_own_stanza_once_promoted(pair):
+async def test_secondary_writes_its_own_audit_file_and_applies_its_own_stanza_once_promoted(pair):
     east, west = pair.sites
     declare_devices(east, "main")
     await pair.until(east.core.audit_manager.table.all)

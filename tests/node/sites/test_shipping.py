@@ -38,7 +38,7 @@ async def test_a_restarted_secondary_unseals_with_its_own_shares_after_key_chang
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
 
 
-async def test_no_local_record_leaves_the_primary(pair, monkeypatch):
+async def test_no_site_local_record_is_replicated_from_the_primary(pair, monkeypatch):
     bodies, call = [], LinkClient.call
 
     async def record(*arguments):

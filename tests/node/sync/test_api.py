@@ -20,7 +20,7 @@ def kind():
     return "azure-kv"
 
 
-async def test_reads_and_lists_have_vaults_shape_and_hide_credentials(synced, node, store):
+async def test_read_and_list_responses_match_the_format_of_vault_and_hide_credentials(synced, node, store):
     data = (await node.request("read", synced.path)).data
     assert data["connection_details"] == store.settings | {"client_secret": "*****"}
     assert data["options"] == {
@@ -213,7 +213,7 @@ async def test_namespace_syncs_with_its_own_credentials_and_then_has_no_due_work
         ("gcp-sm", {"project_id": "shop"}),
     ],
 )
-async def test_only_the_root_namespace_may_use_the_nodes_identity(node, destination, fields):
+async def test_only_the_root_namespace_may_use_the_cloud_identity_of_the_node(node, destination, fields):
     await create_namespaces(node, "team")
     await node.request("update", f"{BASE}/{destination}/x", **fields)
     with pytest.raises(BadRequest, match="only the root namespace"):

@@ -13,7 +13,7 @@ from support.servers.server import BINARY, running_dev
 pytestmark = pytest.mark.integration
 
 
-def test_the_manuals_example_runs_as_printed(tmp_path):
+def test_manual_example_runs_as_printed(tmp_path):
     with running_stores_for_servers(["azure-kv"]) as (environment, stores), running_dev(environment) as server:
         store = stores["azure-kv"]
         variables = {name.upper(): value for name, value in store.settings.items()}

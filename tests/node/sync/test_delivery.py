@@ -43,7 +43,7 @@ async def test_an_unchanged_value_and_an_unassociated_secret_cause_no_call(synce
     assert (await synced.settle(), len(synced.cloud.requests)) == (["SYNCED"], calls)
 
 
-async def test_new_tags_reach_existing_secrets(synced, node, store):
+async def test_new_tags_are_applied_to_existing_remote_secrets(synced, node, store):
     await node.request("patch", synced.path, custom_tags={"team": "shop"})
     await synced.settle()
     tags = store.read_tags("app")
@@ -161,7 +161,7 @@ async def test_aws_calls_use_the_session_of_an_assumed_role(synced, node):
 
 
 @only("aws-sm")
-async def test_aws_creates_a_secret_again_once_its_deletion_has_finished(synced, store):
+async def test_aws_recreates_a_secret_once_its_deletion_has_finished(synced, store):
     await synced.associate("app", "remove")
     store.cloud.names_being_deleted.add("app")
     assert "scheduled for deletion" in (await synced.associate("app"))["error"]

@@ -5,7 +5,7 @@ from support.harness.hold import activate, start_hold
 
 
 @pytest.mark.parametrize("kind", ["gcp-sm"])
-async def test_changes_stay_queued_until_the_activation(synced, node, store):
+async def test_changes_stay_queued_during_the_takeover_hold(synced, node, store):
     before = store.read_values()
     await start_hold(node)
     await synced.write("app", n=2)

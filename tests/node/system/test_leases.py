@@ -108,7 +108,7 @@ async def test_irrevocable_lease_listing_validates_its_limit_and_type(node):
     assert isinstance(await node.expect_error("read", "sys/leases/count"), errors.NotFound)
 
 
-def test_every_path_has_help():
+def test_every_lease_path_has_help_text():
     assert all(path.help for path in PATHS)
 
 

@@ -91,7 +91,7 @@ def test_find_follows_cursors_and_shows_only_visible_names(cluster, strongroom):
     ]
 
 
-def test_revoke_owner_prints_its_plan_and_acts_only_with_yes(cluster, strongroom):
+def test_revoke_owner_prints_its_plan_and_revokes_only_with_the_yes_flag(cluster, strongroom):
     tokens = [create_token(cluster, "leaky") for _ in range(3)]
     (owner,) = (one for one in json.loads(strongroom("lease", "owners", "-format=json")[1]) if "leaky" in one["name"])
     assert (owner["tokens"], owner["issued_last_hour"]) == (3, 3)

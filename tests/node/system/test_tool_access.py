@@ -264,7 +264,7 @@ async def test_audit_search_returns_exactly_the_entries_without_a_deny(tmp_path)
         assert hidden_count > 30
 
 
-async def test_lease_owners_shows_and_revokes_only_what_the_token_can_with_ordinary_requests(case):
+async def test_lease_owners_endpoint_shows_and_revokes_only_what_the_token_may_with_ordinary_requests(case):
     node, counts = case.node, Counter()
     await node.request("update", "sys/mounts/ssh", type="ssh")
     await node.request("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")

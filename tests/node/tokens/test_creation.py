@@ -57,7 +57,7 @@ def test_child_policies_must_be_a_subset_of_the_parents_without_sudo():
     assert draft_entry(TokenRequest(policies=("c",)), is_sudo=True).policies == ("c", "default")
 
 
-def test_default_policy_is_passed_on_only_by_a_parent_that_has_it():
+def test_default_policy_is_inherited_only_from_a_parent_that_has_it():
     parent = TokenEntry(key="hp", policies=("a",))
     assert draft_entry(TokenRequest(policies=("a",)), parent).policies == ("a",)
     assert expect_rejection(TokenRequest(policies=("default",)), parent) == "child policies must be subset of parent"
@@ -280,7 +280,7 @@ def test_without_sudo_no_child_has_more_privileges_than_its_parent(
     assert "root" not in entry.policies or "root" in parent.policies
 
 
-def test_token_of_an_ancestor_namespace_needs_sudo_and_passes_on_neither_policies_nor_entity():
+def test_token_of_an_ancestor_namespace_needs_sudo_and_its_child_inherits_neither_policies_nor_entity():
     with pytest.raises(BadRequest, match="sudo privileges required to directly generate"):
         restrict_to_namespace(TokenRequest(), PARENT, "child", is_sudo=False)
     with pytest.raises(BadRequest, match="root tokens may not be created from a parent namespace"):

@@ -31,7 +31,7 @@ def test_strongroom_tokens_differ_from_vault_tokens_in_length_and_prefix():
 
 @settings(max_examples=50)
 @given(st.sampled_from(["hvs.", "hvb.AAAAAQ", "b.AA", ""]), ENCODED | st.text(st.characters()))
-def test_arbitrary_text_is_no_batch_token_and_never_raises(prefix, text):
+def test_arbitrary_text_is_not_accepted_as_a_batch_token_and_never_raises(prefix, text):
     assert decrypt_batch_token(TERMS, prefix + text) is None
     assert 0 < len(extract_stored_token(prefix + text)) <= len(prefix + text) or not prefix + text
 

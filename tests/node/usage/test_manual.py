@@ -7,6 +7,6 @@ PAGES = ("operations/access-tools.md", "operations/usage-tools.md", "policies.md
 
 
 @pytest.mark.integration
-def test_the_examples_run_as_printed(tmp_path):
+def test_usage_manual_examples_run_as_printed(tmp_path):
     pages = (PROJECT / "docs" / name for name in PAGES)
     run_on_dev_server([step for page in pages for step in read_steps(page)], tmp_path)

@@ -122,7 +122,7 @@ async def load_later(usage, turns):
     return await usage.counters.load(0, iter)
 
 
-async def test_an_hour_above_its_size_limit_is_counted_by_mount(node, monkeypatch):
+async def test_hourly_counters_above_the_size_limit_are_aggregated_by_mount(node, monkeypatch):
     monkeypatch.setattr(store, "PERIOD_BYTES_MAX", 0)
     await node.core.usage.flush()
     node.time += 3 * HOUR

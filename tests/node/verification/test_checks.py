@@ -140,7 +140,7 @@ BAD_SNAPSHOTS = {
 }  # fmt: skip
 
 
-def test_a_good_snapshot_passes_with_its_counts(verify, sample):
+def test_valid_snapshot_passes_verification_and_reports_its_counts(verify, sample):
     verdict = verify(sample.archive)
     assert (verdict.code, verdict.result, verdict.reason, verdict.err) == (0, "good", "", "")
     assert (verdict.secrets, verdict.versions, verdict.mounts, verdict.booted_mounts) == (4, 7, 6, 0)
@@ -148,7 +148,7 @@ def test_a_good_snapshot_passes_with_its_counts(verify, sample):
 
 
 @pytest.mark.parametrize("name", BAD_SNAPSHOTS)
-def test_a_bad_snapshot_fails_with_its_reason(verify, sample, name):
+def test_invalid_snapshot_fails_verification_with_its_reason(verify, sample, name):
     corrupt, reason, message = BAD_SNAPSHOTS[name]
     verdict = verify(corrupt(sample))
     assert (verdict.code, verdict.result, verdict.reason) == (1, "bad", reason)

@@ -169,7 +169,7 @@ async def test_any_token_can_watch_each_change_of_a_ca(node):
     assert await get_index(node, "pki/cert/01", token) == "permission denied"
 
 
-async def test_an_ssh_ca_can_be_watched(node):
+async def test_ssh_ca_can_be_watched(node):
     await node.request("update", "sys/mounts/ssh", type="ssh")
     task = await start_watch(node, await node.token("default"), paths={"ssh/public_key": 0})
     await node.request("update", "ssh/config/ca", generate_signing_key=True, key_type="ed25519")

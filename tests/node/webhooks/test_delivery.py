@@ -189,7 +189,7 @@ async def test_gap_in_the_log_is_reported_and_recording_resumes(hook):
     assert hook.receiver.list_subjects() == [LOST, "a"]
 
 
-async def test_nothing_is_sent_until_the_hold_ends(hook):
+async def test_no_event_is_sent_during_the_takeover_hold(hook):
     await hook.node.core.components.node.hold.start({}, hook.node.time)
     await hook.create()
     await hook.write_secrets("a")

@@ -21,7 +21,7 @@ class AgentSuite:
                 await agent.wait_for(lambda: app.read("out") == str(number))
             assert agent.metric("auth.success") == 1
 
-    async def test_a_revoked_token_is_replaced_with_its_lease(self, app):
+    async def test_revoked_token_and_its_lease_are_replaced(self, app):
         app.put("a", "1")
         templates = app.template("static", app.value_of("a")), app.template("lease", add_leased_secret(app))
         async with running_agent(app.configure(*templates, POLL)) as agent:

@@ -117,7 +117,7 @@ def test_connection_rejections_are_counted_and_their_logging_is_rate_limited() -
     assert rejections.count == 101
 
 
-def test_leader_read_without_a_round_is_not_completed() -> None:
+def test_leader_read_is_not_completed_without_a_heartbeat_round() -> None:
     reads, results = LeaderReads(), []
     reads.add(results.append, 10)
     reads.complete_ready(99, 99)

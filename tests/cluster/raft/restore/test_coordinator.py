@@ -368,7 +368,9 @@ def test_restore_entry_is_appended_once_a_majority_of_voters_has_staged_the_snap
 
 
 @pytest.mark.parametrize("is_disconnected", [True, False])
-def test_node_that_disconnects_or_loses_its_staged_state_no_longer_counts(is_disconnected) -> None:
+def test_node_that_disconnects_or_loses_its_staged_state_no_longer_counts_toward_the_restore_quorum(
+    is_disconnected,
+) -> None:
     paused = PausedCluster(5)
     first, second, third, _ = paused.followers
     restore = start_paused_restore(paused)

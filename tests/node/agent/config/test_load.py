@@ -107,7 +107,7 @@ def test_command_is_accepted_in_each_notation(load, settings, command, timeout):
 
 
 @pytest.mark.parametrize("wait", ['wait = "2s:8s"', 'wait = "2s"', 'wait {\n min = "2s"\n max = "8s"\n}'])
-def test_wait_is_accepted_in_each_notation(load, wait):
+def test_wait_setting_is_accepted_in_each_notation(load, wait):
     assert load(with_template(f'contents = "a"\n {wait}')).config.templates[0].wait == Wait(2, 8)
 
 

@@ -103,7 +103,7 @@ def test_searches_that_each_read_the_whole_text_exhaust_the_budget():
         ),
     ],
 )
-def test_cheap_searches_are_not_charged_their_worst_case(text, output):
+def test_cheap_regex_searches_are_not_charged_their_worst_case_cost(text, output):
     assert render(text) == output
 
 

@@ -274,7 +274,7 @@ async def test_system_cas_are_trusted_if_no_ca_is_configured(mount, tmp_path, mo
             await login(mount, api.token())
 
 
-async def test_api_failure_is_an_upstream_failure(mount, cluster):
+async def test_kubernetes_api_error_is_reported_as_an_upstream_failure(mount, cluster):
     for config, message in (
         ({"kubernetes_host": "http://127.0.0.1:9"}, "cannot connect"),
         (

@@ -54,7 +54,7 @@ def test_very_narrow_terminal_prints_one_block_per_row() -> None:
     )
 
 
-def test_table_is_fitted_only_on_a_terminal() -> None:
+def test_table_is_fitted_to_the_width_only_on_a_terminal() -> None:
     def print_table(write_end: int) -> str:
         with os.fdopen(write_end, "w") as stdout:
             Streams(io.BytesIO(), stdout, io.StringIO()).print_table(("A", "B"), [("x" * 30, "y" * 30)])

@@ -16,7 +16,7 @@ from strongroom_node.cli.importer.settings import replace_url_password
     ],
 )
 @pytest.mark.parametrize("password", ["xxxxx", "{{password}}"])
-def test_a_password_in_a_url_becomes_the_placeholder(template, password):
+def test_password_in_a_url_is_replaced_by_the_placeholder(template, password):
     assert replace_url_password(template % password) == template % "{{password}}"
 
 

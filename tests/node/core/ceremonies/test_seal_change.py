@@ -215,7 +215,7 @@ async def test_a_standby_that_could_not_restart_blocks_the_change(node, standby,
     assert read_records(node) == before
 
 
-async def test_an_unreachable_standby_must_be_skipped_by_name(node, standby):
+async def test_unreachable_standby_blocks_the_seal_change_unless_it_is_skipped_by_name(node, standby):
     standby.drops = {"seal-check", ADOPT}
     with pytest.raises(BadRequest, match="standby: unreachable"):
         await change_seal(node, NEW_SEALS["static"]())
@@ -236,7 +236,7 @@ async def test_standby_that_misses_the_notification_is_reported_and_adopts_the_n
     assert (await standby.status())["type"] == "static"
 
 
-async def test_a_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
+async def test_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
     await change_seal(node, create_seal(), skip_nodes=["standby"])
     old_kms.failure = None
     nonce = (await standby.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]

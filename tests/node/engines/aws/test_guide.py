@@ -51,7 +51,7 @@ def cluster(tmp_path, aws):
 
 
 @pytest.mark.integration
-def test_commands_run_unchanged_through_a_standby_and_the_leader(cluster, aws, moto, tmp_path):
+def test_documented_commands_run_unchanged_through_a_standby_and_the_leader(cluster, aws, moto, tmp_path):
     (tmp_path / "vault").symlink_to(BINARY)
 
     def run(commands, node):

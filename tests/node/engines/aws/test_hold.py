@@ -7,7 +7,7 @@ from support.harness.hold import activate, try_everything_on_hold
 pytestmark = pytest.mark.integration
 
 
-async def test_iam_is_unchanged_until_the_activation(node, aws, moto):
+async def test_iam_is_not_modified_during_the_takeover_hold(node, aws, moto):
     moto.call("iam", "CreateUser", UserName="held")
     role = {"credential_type": "iam_user", "iam_groups": "people"}
     await node.request("update", "aws/roles/app", **role)

@@ -171,7 +171,7 @@ async def test_every_form_of_a_replication_error_is_retried(mount, azure):
     assert not azure.graph.replication_errors
 
 
-async def test_disabling_the_mount_names_an_application_whose_deletion_is_unconfirmed(mount, azure):
+async def test_disabling_the_mount_reports_an_application_whose_deletion_is_unconfirmed(mount, azure):
     await mount.write_role(["Reader"], persist_app=True)
     azure.lag_seconds = 60
     with capture_logs() as logs:

@@ -5,7 +5,7 @@ from support.harness.hold import activate, try_everything_on_hold
 from strongroom_node.sdk.errors import ClusterOnHold
 
 
-async def test_azure_is_unchanged_until_the_activation(mount):
+async def test_azure_is_not_modified_during_the_takeover_hold(mount):
     node = mount.node
     await mount.write_role(["Reader"], ["ops"], persist_app=True)
     await node.request("update", "azure/config", rotation_period="24h")

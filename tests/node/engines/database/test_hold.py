@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import NotFound
 pytestmark = pytest.mark.integration
 
 
-async def test_database_is_unchanged_until_the_activation(node, run_sql):
+async def test_database_is_not_modified_during_the_takeover_hold(node, run_sql):
     user = f"held_{secrets.token_hex(4)}"
     run_sql(f"CREATE ROLE {user} LOGIN; CREATE ROLE {user}_new LOGIN")
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")

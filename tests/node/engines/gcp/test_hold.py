@@ -5,7 +5,7 @@ from support.fakes.gcp.mounts import PROJECT_NAME, SCOPE, format_bindings
 from support.harness.hold import activate, try_everything_on_hold
 
 
-async def test_gcp_is_unchanged_until_the_activation(node, gcp, app):
+async def test_gcp_is_not_modified_during_the_takeover_hold(node, gcp, app):
     keys = {"secret_type": "service_account_key", "bindings": format_bindings({PROJECT_NAME: ["roles/viewer"]})}
     bodies = {
         "roleset/app": {"project": PROJECT, **keys},

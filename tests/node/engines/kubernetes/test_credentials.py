@@ -338,7 +338,7 @@ async def test_a_throttled_call_is_retried_within_limits(
     assert len(throttled) == (attempts or count)
 
 
-async def test_cluster_is_unchanged_on_hold_until_the_activation(node, cluster, namespace):
+async def test_kubernetes_is_not_modified_during_the_takeover_hold(node, cluster, namespace):
     lease = await node.request("update", "k8s/creds/app")
     before = list_objects(cluster, namespace)
     assert await try_everything_on_hold(node, "k8s/", [lease]) == {("creds/app", "update")}

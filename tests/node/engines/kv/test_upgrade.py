@@ -65,7 +65,7 @@ async def test_concurrent_requests_do_not_disturb_the_upgrade(v1, monkeypatch):
     assert len(v2.view.walk("versions/")) == 20
 
 
-async def test_the_longest_path_of_version_1_fits_version_2(v1):
+async def test_longest_kv_v1_path_is_still_valid_after_the_upgrade_to_v2(v1):
     room = 500 - len(v1.mount.storage_prefix) - len("unversioned/")
     path = "x" * room
     await v1.request("update", path, {"v": 1})

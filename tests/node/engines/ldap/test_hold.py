@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import NotFound
 pytestmark = pytest.mark.integration
 
 
-async def test_directory_is_unchanged_until_the_activation(node, tree):
+async def test_directory_is_not_modified_during_the_takeover_hold(node, tree):
     await node.request("update", "ldap/config", rotation_period="24h")
     await node.request("update", "ldap/role/app", **tree.role, default_ttl="1h")
     await node.request("update", "ldap/static-role/app", username="app", rotation_period="1h")

@@ -3,7 +3,7 @@
 from support.harness.hold import activate, try_everything_on_hold
 
 
-async def test_rabbitmq_is_unchanged_until_the_activation(node, rabbitmq):
+async def test_rabbitmq_is_not_modified_during_the_takeover_hold(node, rabbitmq):
     await node.request("update", "rabbitmq/roles/app", tags="management")
     lease = await node.request("read", "rabbitmq/creds/app")
     rabbitmq.changes.clear()

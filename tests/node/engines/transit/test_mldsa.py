@@ -56,7 +56,7 @@ async def test_invalid_request_is_rejected(transit, path, fields, message):
     assert message in await transit.expect_error("update", path, **fields)
 
 
-async def test_key_created_with_vaults_type_name_reads_back_with_it(transit):
+async def test_key_created_with_the_type_name_of_vault_is_read_back_with_that_name(transit):
     await transit.key(type="ml-dsa", parameter_set="65")
     await transit.post("keys/k/rotate")
     key = await transit.get("keys/k")

@@ -138,7 +138,7 @@ class TestGCP(ExternalKeySuite):
     ],
     ids=lambda config: config["plugin"],
 )
-async def test_only_the_root_namespace_may_use_the_nodes_identity(node, config):
+async def test_only_the_root_namespace_may_use_the_cloud_identity_of_the_node(node, config):
     node.core.config.pkcs11_libraries["softhsm"] = "/nonexistent/libsofthsm2.so"
     await create_namespaces(node, "team")
     error = await node.expect_error("update", f"team/{CONFIG}", "root", config, verify=False)

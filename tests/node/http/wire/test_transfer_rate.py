@@ -3,7 +3,7 @@
 from strongroom_node.http.wire.transfer_rate import BYTES_PER_SECOND_MIN, GRACE_SECONDS, TransferRate
 
 
-def test_idle_deadline_moves_with_the_last_activity():
+def test_idle_deadline_is_reset_by_activity():
     rate = TransferRate(100.0, 30.0)
     assert rate.deadline(100.0) == 130.0
     assert rate.deadline(125.0) == 155.0

@@ -79,7 +79,7 @@ async def test_a_throttled_call_is_retried_after_the_requested_delay(cloud, clie
     assert (cloud.clock.sleeps, len(cloud.things)) == ([7], 1)
 
 
-async def test_throttling_backs_off_and_is_finally_reported(cloud, client):
+async def test_throttled_call_is_retried_with_backoff_and_then_reported(cloud, client):
     cloud.inject(status=429, times=math.inf)
     with pytest.raises(CloudThrottled, match=r"Cloud \(api.cloud.test\) throttled the call to create a thing"):
         await create(client)

@@ -9,7 +9,7 @@ from strongroom_node.sdk.concurrency import pacing
 
 
 @pytest.mark.parametrize(("seconds_per_item", "items_per_slice"), [(0.0, 100), (0.0016, 2), (1.0, 1)])
-async def test_work_slice_ends_at_its_time_or_item_limit(monkeypatch, seconds_per_item, items_per_slice):
+async def test_time_slice_ends_at_its_duration_or_item_limit(monkeypatch, seconds_per_item, items_per_slice):
     done, seen = [], set()
     monkeypatch.setattr(pacing, "time", SimpleNamespace(perf_counter=lambda: len(done) * seconds_per_item))
 

@@ -50,7 +50,7 @@ def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
         assert "support" in str(raised.value.__cause__)
 
 
-def test_an_expensive_tls_client_key_never_reaches_openssl():
+def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
     with pytest.raises(ValueError, match="no certificate with its key") as raised:
         load_certificate(
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), SampleCA().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
@@ -86,5 +86,5 @@ def test_a_public_key_may_be_in_pkcs1():
     assert read_public_key(key.public_bytes(Encoding.PEM, PublicFormat.PKCS1).decode()) == key
 
 
-def test_a_pem_block_needs_no_line_breaks():
+def test_pem_block_without_line_breaks_is_accepted():
     assert parse_pem_blocks(encode_pem("PRIVATE KEY", b"key").replace("\n", "")) == [("PRIVATE KEY", b"key")]

@@ -9,5 +9,5 @@ from strongroom_node.sdk.parsing.byte_count import count
 
 @pytest.mark.integration
 @given(st.text("a,{", max_size=30), st.integers(0, 10))
-def test_count_stops_at_the_limit(text: str, limit: int) -> None:
+def test_byte_count_stops_at_the_limit(text: str, limit: int) -> None:
     assert count(text.encode(), b",", limit) == min(text.count(","), limit)

@@ -99,7 +99,7 @@ def wait_for_audit(cluster, tool_path, path_part, count):
     return entries
 
 
-def test_the_manual_runs_as_printed(cluster, tmp_path):
+def test_manual_examples_run_as_printed(cluster, tmp_path):
     path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
     environment = {"PATH": path, "VAULT_ADDR": cluster.standbys()[0].address, "VAULT_TOKEN": cluster.token}
     run_steps(read_steps(PROJECT / "docs" / "operations" / "secret-tools.md"), tmp_path, environment)
@@ -197,7 +197,7 @@ def test_invalid_command_exits_with_its_code_and_cause(strongroom, words, code, 
     assert (result[0], message in result[1]) == (code, True), result
 
 
-def test_a_restore_prints_its_plan_and_acts_only_with_yes(cluster, strongroom):
+def test_restore_prints_its_plan_and_applies_it_only_with_the_yes_flag(cluster, strongroom):
     cluster.root(cluster.leader(), "POST", "sys/mounts/old", {"type": "kv"})
     cluster.root(cluster.leader(), "POST", "old/db", {"password": MARKED})
     assert strongroom("secrets", "disable", "old")[0] == 0

@@ -198,7 +198,7 @@ async def test_enforced_policy_keys_are_reported_only_while_all_nodes_run_this_v
         assert (await node.request("read", f"{prefix}sys/import")).data["enforced_policy_keys"] == keys
 
 
-async def test_a_namespace_reaches_neither_the_parents_mounts_nor_its_fingerprint_key(node):
+async def test_namespace_cannot_access_the_mounts_or_the_fingerprint_key_of_its_parent(node):
     await node.request("update", "sys/namespaces/a")
     assert "not in a KV version 2 mount" in str(await node.expect_error("update", f"a/{PATH}", history=HISTORY))
     keys = {(await node.request("read", f"{prefix}sys/import")).data["fingerprint_key"] for prefix in ("", "a/")}

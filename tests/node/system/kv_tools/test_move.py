@@ -289,7 +289,7 @@ async def test_no_concurrent_write_is_lost(node, team, path, delay):
 
 
 @pytest.mark.parametrize("guess", ["a", "z"])
-async def test_error_does_not_reveal_where_a_hidden_name_sorts(node, team, guess):
+async def test_error_does_not_reveal_the_sort_position_of_a_hidden_name(node, team, guess):
     await put(node, "secret/team/sub/m/private", "hidden")
     await put(node, f"secret/team/sub/{guess}/x", "probe")
     await put(node, f"secret/shop/sub/{guess}/x", "taken")
@@ -298,7 +298,7 @@ async def test_error_does_not_reveal_where_a_hidden_name_sorts(node, team, guess
 
 
 @pytest.mark.parametrize("guess", ["a", "z"])
-async def test_cursor_does_not_reveal_where_a_hidden_name_sorts(node, team, small_limits, guess):
+async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_name(node, team, small_limits, guess):
     token = await create_token(node, MOVER | {"secret/metadata/team/e/+/private": "deny"})
     cursor = (await move(node, token=token, batched=True))["next"]
     for name in ("m/private", f"{guess}/x", f"{guess}/y"):

@@ -279,7 +279,7 @@ async def test_a_partial_undo_with_its_cursor_takes_linear_work(node, monkeypatc
     assert "needs partial" in await reject(node, BadRequest, before, after=results[0]["next"])
 
 
-async def test_a_cursor_does_not_show_where_a_hidden_secret_sorts(node, mistake, monkeypatch):
+async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_secret(node, mistake, monkeypatch):
     monkeypatch.setattr(undo_module, "CHANGES_MAX", 3)
     await put(node, "secret/team/private", 1)
     token = await create_token(node, OPERATOR | {"secret/data/team/private": "deny"})

@@ -47,7 +47,7 @@ def index_operations(document):
 
 
 @pytest.mark.integration
-def test_cli_knows_which_paths_need_sudo(documents):
+def test_cli_list_of_sudo_paths_matches_the_openapi_document(documents):
     """`-output-policy` sends no request to a server."""
     for path, item in documents[0]["paths"].items():
         if path.startswith("/sys/"):

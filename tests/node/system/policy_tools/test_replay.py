@@ -72,7 +72,7 @@ async def test_policy_try_lists_exactly_the_requests_whose_decision_changes(node
     assert min(effects["allowed"], effects["denied"]) > 50
 
 
-async def test_policy_try_changes_nothing_and_names_the_deciding_line(node):
+async def test_policy_try_changes_nothing_and_reports_the_deciding_line(node):
     await node.policy("app", READ_TEAM)
     token = await log_in(node, "web", "app")
     await send(node, "read", "secret/data/team/db", token)

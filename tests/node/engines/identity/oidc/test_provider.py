@@ -269,7 +269,7 @@ async def test_built_in_key_provider_and_assignment_are_protected(harness):
         assert "not allowed" in str(await harness.node.expect_error(operation, f"identity/oidc/{path}"))
 
 
-async def test_id_token_cannot_outlast_the_publication_of_its_key(app):
+async def test_id_token_ttl_cannot_exceed_the_verification_ttl_of_its_key(app):
     error = await app.harness.node.expect_error("update", "identity/oidc/client/app", id_token_ttl=86401)
     assert "greater than the verification_ttl" in str(error)
 

@@ -31,7 +31,7 @@ def test_validation_cidrs_allow_only_the_listed_range():
     assert not may_connect("169.254.169.254", ("127.0.0.0/8",))
 
 
-def test_permitted_and_excluded_ranges_only_restrict():
+def test_permitted_and_excluded_ip_ranges_never_widen_the_allowed_targets():
     assert not may_connect("169.254.169.254", (), permitted=("0.0.0.0/0",))
     assert not may_connect("10.0.0.1", ("10.0.0.0/8",), permitted=("192.0.2.0/24",))
     for address in ("10.0.0.1", "::ffff:10.0.0.1", "64:ff9b::a00:1"):

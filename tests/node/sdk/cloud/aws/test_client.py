@@ -51,7 +51,9 @@ async def test_error_response_has_its_reason_but_omits_the_signed_request(server
         (400, ERROR.format("<b/>", ""), False),
     ],
 )
-async def test_throttling_server_errors_and_malformed_responses_are_unavailable(server, status, body, is_throttled):
+async def test_throttling_server_errors_and_malformed_responses_count_as_unavailable(
+    server, status, body, is_throttled
+):
     server.add_response("POST", "/", body.encode(), status)
     with pytest.raises(AWSUnavailable) as raised:
         await call_assume_role(server.address)

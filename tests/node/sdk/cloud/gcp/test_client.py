@@ -79,7 +79,7 @@ async def test_the_node_uses_the_identity_of_its_instance(gcp, key, client):
     assert gcp.find_requests("/computeMetadata/v1/instance/service-accounts/.*/token")
 
 
-async def test_the_node_uses_the_file_that_its_environment_names(key, client, tmp_path, monkeypatch):
+async def test_node_uses_the_credentials_file_set_in_its_environment(key, client, tmp_path, monkeypatch):
     (tmp_path / "key.json").write_text(key.file)
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "key.json"))
     client.credentials = None

@@ -51,7 +51,7 @@ async def test_new_key_is_used_only_once_gcp_accepts_it(node, gcp, account):
     assert list(account.keys) == [await read_key_id(node)] == [response.data["private_key_id"]]
 
 
-async def test_the_mount_works_after_an_interruption_at_each_call(node, gcp, account):
+async def test_mount_still_works_after_a_rotation_is_interrupted_at_any_call(node, gcp, account):
     calls = ["login", "creation", "trial of the new key", "login with the new key", "deletion"]
     for call, is_after in itertools.product(calls, (False, True)):
         node.time += 3600  # the cached token expires
