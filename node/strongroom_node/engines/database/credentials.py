@@ -69,7 +69,8 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
 async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name: str, role: Role) -> Response:
     """Create a user, in the order of steps that `sdk/intents.py` describes."""
     database = engine.get_database(role.db_name)
-    if not _parse_creation_statements(role, database):
+    statement_count = len(_parse_creation_statements(role, database))
+    if not statement_count:
         raise BadRequest(format_multierror("empty creation statements"))
     engine.system.connection(role.db_name).require()
     server = await database.get_server_info()
@@ -80,10 +81,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
     internal = {**_build_revocation_data(role_name, role, username), **_locate_new_user(role, database)}
     secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
-    statement_count, statement_seconds = (
-        len(_parse_creation_statements(role, database)),
-        database.plugin.statement_seconds,
-    )
+    statement_seconds = database.plugin.statement_seconds
     may_outlast = server.may_outlast or statement_count > AWAITED_STATEMENTS_MAX
     intent = engine.system.intend(
         request,
