@@ -24,7 +24,7 @@ AddEntry = Callable[[AWSAuthEngine, str], Awaitable[None]]
 SAFETY_BUFFER_SECONDS: Final = 72 * 3600.0
 """How long an entry is kept after it expires, as in Vault."""
 TAG_SAFETY_BUFFER_SECONDS: Final = 180 * 24 * 3600.0
-"""Vault's default when the tidy configuration of denied role tags is created."""
+"""Vault's default for the periodic tidy of denied role tags."""
 PAGE_SIZE: Final = 256
 
 ACCESS_LIST: Final = "identity-accesslist"
@@ -114,7 +114,11 @@ async def _remove_expired(engine: AWSAuthEngine, list_name: str, buffer_seconds:
 
 
 def _get_tidy_settings(engine: AWSAuthEngine, list_name: str) -> TidyConfig:
-    return TIDY[list_name].get(engine.view) or TidyConfig()
+    return TIDY[list_name].get(engine.view) or _build_default_tidy_settings(list_name)
+
+
+def _build_default_tidy_settings(list_name: str) -> TidyConfig:
+    return TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS if list_name == DENY_LIST else SAFETY_BUFFER_SECONDS)
 
 
 def _build_entry_key(list_name: str, name: str) -> str:
@@ -187,7 +191,7 @@ async def _tidy_now(list_name: str, engine: AWSAuthEngine, request: Request) -> 
 def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[Path, ...]:
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
-    default_config = TidyConfig() if list_name == ACCESS_LIST else TidyConfig(safety_buffer=TAG_SAFETY_BUFFER_SECONDS)
+    default_config = _build_default_tidy_settings(list_name)
     description, paths = "instances that logged in" if list_name == ACCESS_LIST else "denied role tags", []
     title = "Identity access list" if list_name == ACCESS_LIST else "Role tag deny list"
     for name in (list_name, _OLD_NAMES[list_name]):

@@ -1,8 +1,9 @@
-"""Expiry and tidy of the identity access list."""
+"""Expiry and tidy of the identity access list and the role tag deny list."""
 
 from strongroom_node.auth.aws import ENGINE
 from strongroom_node.auth.aws.lists import (
     ACCESS_LIST,
+    DENY_LIST,
     PAGE_SIZE,
     SAFETY_BUFFER_SECONDS,
     ListEntry,
@@ -29,6 +30,18 @@ async def test_expired_entries_are_deleted_after_the_safety_buffer(bare):
     await ENGINE.periodic(bare.engine)
     assert await bare.body("list", ACCESS_LIST) == {"keys": ["i-0"]}
     assert bare.view.walk("due/") == [f"{ACCESS_LIST}/{round((start + 20) * 1_000_000):016x}/aS0w"]
+
+
+async def test_denied_role_tag_is_retained_for_180_days_without_a_tidy_configuration(bare):
+    with bare.view.transaction() as tx:
+        put_entry(tx, DENY_LIST, "tag", ListEntry(created=0, expires=bare.clock() + 10))
+    await tx.commit()
+    bare.clock.advance(180 * 24 * 3600 + 9)
+    await ENGINE.periodic(bare.engine)
+    assert load_entry(bare.view, DENY_LIST, "tag")
+    bare.clock.advance(2)
+    await ENGINE.periodic(bare.engine)
+    assert load_entry(bare.view, DENY_LIST, "tag") is None
 
 
 async def test_manual_tidy_works_while_periodic_tidy_is_disabled(bare):
