@@ -49,9 +49,8 @@ def encode_settings(credentials: NodeCredentials, addresses: Collection[str]) ->
 
 def is_paused(stat_descriptor: int) -> bool:
     """Return whether a signal or a debugger has stopped the process with this open `/proc/<pid>/stat` file."""
-    state = os.pread(stat_descriptor, 512, 0).rpartition(b") ")[2][
-        :1
-    ]  # the command name before it may contain anything
+    # The command name before the state may contain anything.
+    state = os.pread(stat_descriptor, 512, 0).rpartition(b") ")[2][:1]
     return state in {b"T", b"t"}
 
 

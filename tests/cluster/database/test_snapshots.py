@@ -104,7 +104,7 @@ async def test_snapshot_with_missing_parts_is_rejected(harness: DatabaseHarness)
     index = await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.sql("INSERT INTO {states} SELECT 1, max(index), max(term), 1 FROM {log}")
     await harness.sql("DELETE FROM {log}")
-    with pytest.raises(StoreCorrupt, match=f"lacks parts of the state of entry {index}"):
+    with pytest.raises(StoreCorrupt, match=f"lacks parts of the snapshot at index {index}"):
         async with asyncio.timeout(60):
             await harness.start("b")
 

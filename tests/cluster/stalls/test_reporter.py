@@ -115,7 +115,7 @@ async def test_killed_reporter_is_restarted_with_a_warning(pair):
     with capture_logs() as logs:
         os.kill(first, signal.SIGKILL)
         await wait_until(lambda: reporter.pid not in {first, None})
-    assert [entry["reason"] for entry in logs if "reporter" in entry["event"]] == ["it exited with status -9"]
+    assert [entry["reason"] for entry in logs if "reporter" in entry["event"]] == ["the reporter exited with status -9"]
 
 
 async def test_connection_under_a_retired_ca_stays_closed_until_the_sender_renews_its_certificate(pair):
