@@ -15,6 +15,7 @@ from support.harness.node import running_node
 from strongroom_node.sdk import fields
 from strongroom_node.sdk.errors import PolicyDenied, RequestError
 from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.system import profiles
 from strongroom_storage.errors import StorageError
 
 pytestmark = pytest.mark.integration
@@ -108,7 +109,8 @@ def offline(monkeypatch):
 
 
 @pytest.mark.usefixtures("offline")
-async def test_no_request_blocks_the_event_loop_for_long():
+async def test_no_request_blocks_the_event_loop_for_long(monkeypatch):
+    monkeypatch.setattr(profiles, "PROFILE_SECONDS_DEFAULT", 1)  # `pauses` uses a core while the request waits
     async with running_node() as node:
         core = node.core
         for name in ENGINES:
