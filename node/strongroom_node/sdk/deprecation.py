@@ -93,11 +93,11 @@ def keep_released_names(module_name: str, /, **successors: str) -> None:
 
 def keep_released_module(module_name: str, successor_name: str) -> None:
     """Offer the names of a moved module, including its old ones, under its released path."""
-    renamed = _RENAMED_IN_CLIENT.get(module_name.removeprefix(_PREFIX), {})
+    new_names = _RENAMED_IN_CLIENT.get(module_name.removeprefix(_PREFIX), {})
 
     def resolve(name: str) -> tuple[object, str]:
         successor = import_module(successor_name)
-        name = renamed.get(name, name)
+        name = new_names.get(name, name)
         if name in vars(successor):
             value = vars(successor)[name]
             if keywords := _KEYWORDS_RENAMED_IN_CLIENT.get(name):

@@ -64,7 +64,7 @@ class SecretType:
 
     `renew` returns the new `Secret` in its response; without it, leases cannot be renewed. `extend_expiry` sets the
     lease's expiry, in Unix seconds, in the external system. It runs after `renew` and before the new expiry is stored,
-    and only if the expiry moves later: otherwise revocation comes early enough.
+    and only if the expiry moves later: an earlier expiry is enforced by the revocation of the lease.
     """
 
     name: str
@@ -113,7 +113,7 @@ class EngineType:
 
     It may be canceled after 30 seconds, and resumes in the next round. It returns when it next has work, in Unix
     seconds: `math.inf` for never, or None for the next round. Outside the root namespace it runs only then, and within
-    a minute of any write, so that an idle namespace stays closed.
+    a minute of any write, so that an idle namespace need not be loaded.
     """
     connections: Callable[[Any], Iterable[str]] | None = None
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
@@ -137,7 +137,7 @@ class EngineType:
     """Whether a login only verifies a credential, with no lockout or replay protection, so that any node may handle it
     for inline authentication."""
     response_headers: tuple[str, ...] = ()
-    """The headers that its responses need, which pass without the mount's `allowed_response_headers`."""
+    """Response headers that the engine needs, which are allowed even if `allowed_response_headers` omits them."""
 
     @property
     def has_external_secrets(self) -> bool:

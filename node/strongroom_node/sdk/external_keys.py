@@ -8,7 +8,7 @@ All calls but `require_grant` are remote, so they cannot be part of a transactio
 mount's grant, and works on any node and during the hold after a takeover. Errors name the configuration:
 
 - BadRequest: the reference is invalid, the mount has no grant, or the key does not support the operation.
-- ExternalKeyReplaced (a BadRequest): the reference no longer leads to the pinned key.
+- ExternalKeyReplaced (a BadRequest): the reference no longer resolves to the pinned key.
 - SystemUnreachable or Unavailable: the HSM is unreachable, too slow or overloaded. A later call may succeed.
 - SystemRejected: the HSM rejects the configuration, such as its PIN.
 """
@@ -32,7 +32,7 @@ ExternalPublicKey: TypeAlias = (
 
 
 class ExternalKeyReplaced(BadRequest):
-    """The reference leads to another key than the one that the engine has pinned."""
+    """The reference resolves to a different key from the one that the engine has pinned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,4 +63,4 @@ class ExternalKeys(Protocol):
         """Encrypt in the HSM. The format of the ciphertext is the provider's."""
 
     async def decrypt(self, reference: str, ciphertext: bytes, associated_data: bytes = b"") -> bytes:
-        """Decrypt in the HSM. Raises BadRequest for a ciphertext that is not of this key."""
+        """Decrypt in the HSM. Raises BadRequest for a ciphertext that this key did not produce."""

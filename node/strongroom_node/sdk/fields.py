@@ -45,7 +45,7 @@ class Field:
     limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
     With `ignores_null`, JSON null counts as an omitted field; use it where Vault does not store the empty value.
 
-    The others are hints for the web UI. `of` names the list whose entries are valid values: `keys` in the same mount,
+    The remaining attributes are UI hints. `of` names the list whose entries are valid values: `keys` in the same mount,
     or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded text.
     `label` replaces the label that is derived from the name. `options` are the values of a select, where `choices`
     would make generated clients reject other valid spellings. `syntax` is `sql`, `hcl`, `json`, or `file` for text
@@ -236,7 +236,7 @@ class Bool(Field):
 
     __slots__ = ()
     schema: ClassVar[dict[str, Any]] = {"type": "boolean"}
-    _words: ClassVar[dict[str, bool]] = {
+    _BOOLEAN_STRINGS: ClassVar[dict[str, bool]] = {
         **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
         **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False", ""), False),
     }
@@ -247,8 +247,8 @@ class Bool(Field):
             return value
         if isinstance(value, (int, float)):
             return value != 0
-        if isinstance(value, str) and value in self._words:
-            return self._words[value]
+        if isinstance(value, str) and value in self._BOOLEAN_STRINGS:
+            return self._BOOLEAN_STRINGS[value]
         raise FieldInvalid(f"expected a boolean, got {_describe_type(value)}")
 
 
@@ -443,15 +443,15 @@ def coerce_fields(
     """
     coerced_fields: dict[str, Any] = dict(captured or {})
     for name, value in data.items():
-        kind = declared.get(name)
-        if kind is None or name in coerced_fields:
+        declaration = declared.get(name)
+        if declaration is None or name in coerced_fields:
             continue
         try:
             if value is not None:
-                kind.check_size(value)
-                coerced_fields[name] = kind.coerce(value)
-            elif (empty := kind.coerce_null()) is not None:
-                coerced_fields[name] = empty
+                declaration.check_size(value)
+                coerced_fields[name] = declaration.coerce(value)
+            elif (empty_value := declaration.coerce_null()) is not None:
+                coerced_fields[name] = empty_value
         except FieldInvalid as error:
             raise BadRequest(f'Field validation failed: error converting input for field "{name}": {error}') from error
     return coerced_fields

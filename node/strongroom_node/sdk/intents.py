@@ -111,12 +111,12 @@ class Creation:
 
     async def __aenter__(self) -> Self:
         """Start to store the intent."""
-        self._storing = asyncio.ensure_future(self._intent.begin(self._on_begin))
+        self._begin_task = asyncio.ensure_future(self._intent.begin(self._on_begin))
         return self
 
     async def send(self, call: Callable[[], Awaitable[T]]) -> T:
         """Run a call that changes the external system, once the intent is durable and has been checked."""
-        await self._storing
+        await self._begin_task
         await self._intent.check()
         was_unknown, self._is_outcome_unknown = self._is_outcome_unknown, True
         try:
@@ -132,9 +132,9 @@ class Creation:
     ) -> None:
         """Wait until the intent is stored, and clean up after an error."""
         if error is None:
-            await self._storing
+            await self._begin_task
             return
-        await asyncio.gather(self._storing, return_exceptions=True)
+        await asyncio.gather(self._begin_task, return_exceptions=True)
         if isinstance(error, Exception) and not self._is_outcome_unknown:
             with suppress(RequestError, *self._rejections):  # the intent stays, and is revoked when it is due
                 await self._clean_up(error)

@@ -29,7 +29,7 @@ class Namespace:
 
     @property
     def suffix(self) -> str:
-        """Return the ending of the namespace's tokens, accessors and lease IDs."""
+        """Return the suffix of the namespace's tokens, accessors and lease IDs."""
         return f".{self.id}" if self.path else ""
 
     @property

@@ -34,8 +34,8 @@ VERBS = ("GET", "POST", "PUT", "PATCH", "DELETE", "LIST", "SCAN", "HELP")
 _PLACEHOLDER = re.compile(r"\{(\w+)([+*]?)\}")
 _VERBATIM = re.compile(r"[^{][^+*]*\{\w+\+\}")
 _SEGMENT = r"(?P<{0}>[^/]+)"
-_REST = r"(?P<{0}>.+)"
-_REST_OR_NOTHING = r"(?P<{0}>.*)"
+_REMAINDER = r"(?P<{0}>.+)"
+_OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
 
 
 class Where(Enum):
@@ -76,7 +76,7 @@ class Path:
     another. For a record outside the engine's view, it returns the index itself. `listing` likewise returns the prefix
     whose names a LIST returns.
 
-    `rebuild_response` responds to a write that another node committed but could not respond to. It uses
+    `rebuild_response` builds the response to a write that another node committed before it failed. It uses
     `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
     store, because the request is retried if the write did not commit.
 
@@ -138,7 +138,7 @@ class Path:
     takes_wrapping_token: bool = False
     """Whether a path below `sys/` rejects an invalid wrapping token with a specific error, before authentication."""
     frees_storage: bool | None = None
-    """Whether a write withdraws a secret, and may therefore exceed a namespace's `max_bytes` to record that.
+    """Whether a write revokes a secret, and may therefore exceed a namespace's `max_bytes` to record that.
 
     Declare it only if the stored secrets bound that growth. For None, see `may_exceed_byte_limit`."""
     upload: bool = False
@@ -160,7 +160,7 @@ class Path:
     title: str = ""
     """The path's title in the web UI: a noun for a record or a list, an imperative for an action.
 
-    Without it, an action has its `help`, and any other path the words of its pattern."""
+    By default, an action uses its `help`, and any other path uses the words of its pattern."""
     button: str = ""
     """The label of the button that runs an action; by default the first word of the title."""
     topics: Mapping[str, str] | None = None
@@ -173,7 +173,7 @@ class Path:
     Each maps fields of the item, or with `token.` of the caller's token, to whether they are set or to their
     values."""
     unlisted: bool = False
-    """Whether the web UI links to the path nowhere, because it repeats another path or is meant for programs."""
+    """Whether the web UI omits links to the path, because it duplicates another path or is meant for programs."""
     shown_once: bool = False
     """Whether the secret fields of the response cannot be read again. A response with a lease needs no declaration."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
@@ -194,13 +194,13 @@ class Path:
         if self.listing is not None and self.list is None:
             raise ValueError(f"{self.pattern} has no list handler, so it cannot declare `listing`")
         if self.sudo and (self.unauthenticated or self.any_token):
-            raise ValueError(f"{self.pattern} cannot need sudo and no policy")
+            raise ValueError(f"{self.pattern} skips the policy check, so it cannot declare `sudo`")
         has_inner_placeholder = len(self.captures) > (not self.upload and self.pattern.endswith("+}"))
         if (self.upload and not self.streams) or (self.streams and has_inner_placeholder):
             raise ValueError(f"{self.pattern} must declare `streams` for an upload, and then have no placeholder")
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))
         if self.setting and not (self.read and self.update):
-            raise ValueError(f"{self.pattern} is no setting: it cannot be read and written")
+            raise ValueError(f"{self.pattern} needs read and update handlers to be a setting")
         if self.setting:
             public_fields = {
                 name: declaration
@@ -208,8 +208,10 @@ class Path:
                 if not (declaration.secret or isinstance(declaration, Placeholder))
             }
             object.__setattr__(self, "response_fields", {**public_fields, **self.response_fields})
-        effective = frozenset(name for name, declaration in self.fields.items() if not isinstance(declaration, Ignored))
-        object.__setattr__(self, "effective_fields", effective.difference(self.captures))
+        effective_names = frozenset(
+            name for name, declaration in self.fields.items() if not isinstance(declaration, Ignored)
+        )
+        object.__setattr__(self, "effective_fields", effective_names.difference(self.captures))
         declared_handlers = {
             Operation.READ: self.read,
             Operation.HEAD: self.head,
@@ -255,8 +257,8 @@ class Path:
         parts, offset = [], 0
         for match in _PLACEHOLDER.finditer(self.pattern):
             parts.append(re.escape(self.pattern[offset : match.start()]))
-            form = {"": _SEGMENT, "+": _REST, "*": _REST_OR_NOTHING}[match[2]]
-            parts.append(form.format(match[1]))
+            group_template = {"": _SEGMENT, "+": _REMAINDER, "*": _OPTIONAL_REMAINDER}[match[2]]
+            parts.append(group_template.format(match[1]))
             offset = match.end()
         parts.append(re.escape(self.pattern[offset:]))
         return re.compile("".join(parts), re.DOTALL)

@@ -245,9 +245,9 @@ class Records(Generic[T]):
         if not has_names:
             return (record_path,)
         list_pattern = pattern.rpartition("/")[0]
-        prefix = (lambda _engine, _captures: self.prefix) if watchable else None
+        get_listing_prefix = (lambda _engine, _captures: self.prefix) if watchable else None
         return Path(
-            list_pattern, fields=PAGE_FIELDS, list=list or self.list, listing=prefix, help=list_help
+            list_pattern, fields=PAGE_FIELDS, list=list or self.list, listing=get_listing_prefix, help=list_help
         ), record_path
 
     async def _read(self, describe: Callable[[T], dict[str, Any]], engine: Any, request: Request) -> Response | None:
@@ -278,8 +278,8 @@ def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:
 def apply_request_fields(record: Struct, request: Request, **changes: Any) -> Struct:
     """Return a copy of the record with the request's fields of the same names and `changes` applied."""
     request_values = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
-    tuples = {name: tuple(value) for name, value in request_values.items() if isinstance(value, list)}
-    return msgspec.structs.replace(record, **{**request_values, **tuples, **changes})
+    tuple_values = {name: tuple(value) for name, value in request_values.items() if isinstance(value, list)}
+    return msgspec.structs.replace(record, **{**request_values, **tuple_values, **changes})
 
 
 keep_released_names(__name__, updated="apply_request_fields")

@@ -35,13 +35,13 @@ class Operation(StrEnum):
 WRITES = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
 LISTS = frozenset({Operation.LIST, Operation.SCAN})
 
-_BLANK_BYTES_MAX: Final = 64
+_LEADING_WHITESPACE_BYTES_MAX: Final = 64
 """Maximum whitespace before a JSON object."""
 
 
 def is_object(body: bytes) -> bool:
     """Return whether a body looks like a JSON object, regardless of its content type."""
-    return body[:1] == b"{" or body[:_BLANK_BYTES_MAX].lstrip().startswith(b"{")
+    return body[:1] == b"{" or body[:_LEADING_WHITESPACE_BYTES_MAX].lstrip().startswith(b"{")
 
 
 class Upload(Protocol):
@@ -160,7 +160,7 @@ class Request(Call):
     increment: float = 0.0
     """For RENEW: the requested increment in seconds; 0 if none was given."""
     has_effect: bool = False
-    """Set after handling if the request has changed something, or may yet, even though it failed."""
+    """Set after handling if the request has changed something, or still may, even though it failed."""
     stores_input: bool = False
     """Set by a revocation that stores what the caller supplied. A namespace's byte limit does not fully exempt it."""
     uses_all_data: bool = False

@@ -9,8 +9,8 @@
         ...                                 # do the work; return the time of the next run, or None to stop
 
 A task runs on the active node, also after a failover, within a fraction of a second of its due time. Its kind and name
-identify it: scheduling it again moves it, and a time of 0 cancels it. The node may stop at any instant, so a task must
-be resumable: store each step before performing it.
+identify it: scheduling it again changes its time, and a time of 0 cancels it. The node may stop at any instant, so a
+task must be resumable: store each step before performing it.
 
 Call `await engine.system.require_active()` immediately before changing an external system, and make the change finish
 within 10 seconds: the external system must close a session that is idle for 5 seconds, and abort a statement after 5.

@@ -22,7 +22,7 @@ class OnSecondary(Flag):
     READ_BY_PUT = auto()
     """With `OPERATION_TOKEN`: a request with that field or its header is a read. Vault's CLI sends the field by PUT."""
     REKEY_ACCESS = auto()
-    """With `LOCAL`: although unauthenticated, the path needs a token if the node's configuration closes rekeying."""
+    """With `LOCAL`: although unauthenticated, the path needs a token if the configuration requires one for rekeying."""
 
 
 class NamespaceFrom(Enum):
@@ -37,6 +37,6 @@ class NamespaceFrom(Enum):
     LEASE = "lease"
     """The namespace of the lease in the field `lease_id`."""
     LEASE_IN_URL = "lease_in_url"
-    """The namespace of the lease whose ID ends the URL."""
+    """The namespace of the lease whose ID is at the end of the URL."""
     MOUNT_PATH = "mount_path"
-    """The home of the caller's token, if the mount's path that ends the URL leads into it."""
+    """The home of the caller's token, if the mount path at the end of the URL is inside that namespace."""

@@ -138,17 +138,17 @@ class RESTClient:
         Raises CloudError, CloudThrottled or SystemUnreachable, and the errors of `tokens`.
         """
         url = build_url(url, query)
-        sent_headers, body = {"Accept": "application/json", **(headers or {})}, None
+        request_headers, body = {"Accept": "application/json", **(headers or {})}, None
         if form is not None:
-            sent_headers["Content-Type"], body = "application/x-www-form-urlencoded", urlencode(form).encode()
+            request_headers["Content-Type"], body = "application/x-www-form-urlencoded", urlencode(form).encode()
         elif json is not None:
-            sent_headers["Content-Type"], body = "application/json", msgspec.json.encode(json)
+            request_headers["Content-Type"], body = "application/json", msgspec.json.encode(json)
         is_idempotent = is_idempotent or method in {"GET", "DELETE"}
         delays = iter(self.retry_delays)
         has_reconnected = False
         while True:
             try:
-                response = await self._send_authorized(method, url, operation, tokens, sent_headers, body)
+                response = await self._send_authorized(method, url, operation, tokens, request_headers, body)
             except CloudOutcomeUnknown as unknown_outcome:
                 if not is_idempotent:
                     raise
@@ -170,23 +170,23 @@ class RESTClient:
             await self.clock.sleep(self._add_jitter(delay) if retry_after is None else retry_after)
 
     async def retry_unknown_outcomes(self, attempt: Callable[[bool], Awaitable[T]]) -> T:
-        """Repeat a change with an unknown outcome. `attempt` receives whether an earlier one may have worked.
+        """Retry a write whose outcome is unknown. `attempt` receives whether an earlier attempt may have taken effect.
 
-        `attempt` must then find or remove what the earlier one did. If it is rejected, the outcome remains unknown.
+        `attempt` must then find or remove the earlier result. If a retry is rejected, the outcome remains unknown.
         """
         delays = iter(self.retry_delays)
-        unknown: CloudOutcomeUnknown | None = None
+        unknown_outcome: CloudOutcomeUnknown | None = None
         while True:
             try:
-                return await attempt(unknown is not None)
+                return await attempt(unknown_outcome is not None)
             except CloudOutcomeUnknown as error:
                 if (delay := next(delays, None)) is None:
                     raise
-                unknown = error
+                unknown_outcome = error
             except (CloudError, CloudThrottled) as error:
-                if unknown is None:
+                if unknown_outcome is None:
                     raise
-                raise SystemUnreachable(f"{unknown}, and then {error}") from None
+                raise SystemUnreachable(f"{unknown_outcome}, and then {error}") from None
             await self.clock.sleep(self._add_jitter(delay))
 
     async def list_items(
@@ -232,7 +232,7 @@ class RESTClient:
         is_pending: Callable[[CloudError], bool],
         deadline: float | None = None,
     ) -> T:
-        """Repeat a call while it fails because a new object has not replicated yet, then raise its last error.
+        """Retry a call while it fails because a new object has not replicated yet, then raise its last error.
 
         Steps that depend on each other share one `deadline` from `compute_deadline`.
         """
@@ -281,8 +281,10 @@ class RESTClient:
         try:
             return await self._web.send_request(method, url, headers=headers, body=body, bytes_max=RESPONSE_BYTES_MAX)
         except web.WebFailed as error:
-            kind = CloudOutcomeUnknown if isinstance(error, WebDisconnected) else SystemUnreachable
-            raise kind(f"{self._describe(url)} is unreachable for the call to {operation}: {error}") from error
+            error_type = CloudOutcomeUnknown if isinstance(error, WebDisconnected) else SystemUnreachable
+            raise error_type(
+                f"{self._describe_service(url)} is unreachable for the call to {operation}: {error}"
+            ) from error
 
     def _add_jitter(self, delay: float) -> float:
         return delay * (1 + self.clock.random() / 2)
@@ -297,26 +299,26 @@ class RESTClient:
     def _build_error(
         self, response: web.WebResponse, details: ErrorDetails, url: str, operation: str, *, is_idempotent: bool
     ) -> RequestError:
-        status, service = response.status, self._describe(url)
+        status, service = response.status, self._describe_service(url)
         if details.cause is ErrorCause.RATE_LIMIT or (status == 429 and details.cause is None):
             retry_after = parse_retry_after(response.headers)
             retry_hint = "later" if retry_after is None else f"in {retry_after:.0f} s"
             reason = f" ({details.reason})" if details.reason else ""
             return CloudThrottled(f"{service} throttled the call to {operation}; retry {retry_hint}{reason}")
         if details.cause is None and (status >= 500 or status == 408):
-            kind = SystemUnreachable if is_idempotent else CloudOutcomeUnknown
-            return kind(f"{service} responded to the call to {operation} with status {status}")
+            error_type = SystemUnreachable if is_idempotent else CloudOutcomeUnknown
+            return error_type(f"{service} responded to the call to {operation} with status {status}")
         return CloudError(self._provider, operation, status, details.code, details.reason)
 
     def _decode_response(self, response: web.WebResponse, url: str, operation: str) -> dict[str, Any]:
-        service = self._describe(url)
+        service = self._describe_service(url)
         try:
             return msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
         except (msgspec.DecodeError, UnicodeError, RecursionError):
             # Not a CloudError: the call may have taken effect.
             raise SystemUnreachable(f"{service} responded to the call to {operation} without a JSON object") from None
 
-    def _describe(self, url: str) -> str:
+    def _describe_service(self, url: str) -> str:
         return f"{self._provider} ({_parse_origin(url)[1]})"
 
 

@@ -38,14 +38,14 @@ class TokenCache:
                 return self._token.value
             if self._failure is not None and self._failure is not earlier_failure:
                 raise self._failure  # otherwise each waiting caller would add another timeout to the queue
-            started = self._clock.monotonic()
+            started_at = self._clock.monotonic()
             try:
                 token = await self._fetch()
             except Exception as error:
                 self._failure = error
                 raise
             self._token, self._failure = token, None
-            self._refresh_at = started + max(token.expires_in - REFRESH_MARGIN_SECONDS, token.expires_in / 2)
+            self._refresh_at = started_at + max(token.expires_in - REFRESH_MARGIN_SECONDS, token.expires_in / 2)
             return token.value
 
     def invalidate(self, value: str) -> None:

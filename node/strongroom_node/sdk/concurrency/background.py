@@ -15,11 +15,11 @@ class BackgroundTasks:
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
-        self._names: Counter[str] = Counter()
+        self._counts_by_name: Counter[str] = Counter()
 
     def __contains__(self, name: str) -> bool:
         """Return whether a task with this name is running."""
-        return name in self._names
+        return name in self._counts_by_name
 
     def spawn(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         """Start a task in an empty context.
@@ -29,12 +29,12 @@ class BackgroundTasks:
         """
         task = asyncio.get_running_loop().create_task(work, name=name, context=Context())
         self._tasks.add(task)
-        self._names[name] += 1
+        self._counts_by_name[name] += 1
         task.add_done_callback(self._remove_task)
 
     def _remove_task(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        self._names -= Counter((task.get_name(),))
+        self._counts_by_name -= Counter((task.get_name(),))
 
     async def join(self) -> bool:
         """Wait for all tasks to finish. Return False if there were none."""

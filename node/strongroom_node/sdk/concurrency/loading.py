@@ -4,11 +4,11 @@ import asyncio
 from importlib import import_module
 from typing import Final
 
-_loaded: Final[set[str]] = set()
+_loaded_modules: Final[set[str]] = set()
 
 
 async def load(name: str) -> None:
     """Import a module in a thread. A slow import on the event loop would stall requests and cost leadership."""
-    if name not in _loaded:
+    if name not in _loaded_modules:
         await asyncio.to_thread(import_module, name)
-        _loaded.add(name)
+        _loaded_modules.add(name)

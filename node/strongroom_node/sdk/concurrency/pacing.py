@@ -34,7 +34,7 @@ class Pacer:
     def __init__(self) -> None:
         self._records = 0.0
         self._started_at = time.perf_counter()
-        self._earlier_seconds = 0.0
+        self._completed_slices_seconds = 0.0
 
     @property
     def is_due(self) -> bool:
@@ -44,14 +44,14 @@ class Pacer:
     @property
     def spent_seconds(self) -> float:
         """Return the duration of all slices so far, without the time between them."""
-        return self._earlier_seconds + time.perf_counter() - self._started_at
+        return self._completed_slices_seconds + time.perf_counter() - self._started_at
 
     async def add_work(self, records: float = 1.0) -> None:
         """Count work that has been done, and let other tasks run if the slice has ended."""
         self._records += records
         # The same as `is_due`, without a call for each record.
         if self._records >= SLICE_RECORDS or time.perf_counter() - self._started_at >= SLICE_SECONDS:
-            self._earlier_seconds = self.spent_seconds
+            self._completed_slices_seconds = self.spent_seconds
             await asyncio.sleep(0)
             self._records = 0.0
             self._started_at = time.perf_counter()
@@ -66,7 +66,7 @@ async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
 
 
 def encode_if_many(details: dict[str, Any], record_count: int) -> dict[str, Any] | msgspec.Raw:
-    """Return the details of one record for a response, as JSON already if the response has many records.
+    """Return one record's details for a response, pre-encoded as JSON if the response has many records.
 
     This moves the encoding into the slices, and leaves the garbage collector few objects to visit.
     """

@@ -77,7 +77,7 @@ def read_certificates(text: str) -> tuple[x509.Certificate, ...]:
             for certificate in x509.load_pem_x509_certificates(text.encode("ascii", "replace"))
         )
     except UNREADABLE as error:
-        raise ValueError("no certificate in PEM that can be read") from error
+        raise ValueError("no certificate in PEM format could be parsed") from error
 
 
 def check_pem_keys(text: str) -> None:
@@ -92,8 +92,8 @@ def load_public_key(text: str) -> PublicKeyTypes:
     Header lines and other blocks are skipped, because stored configurations may have them.
     """
     begin_marker = _PUBLIC_KEY_BEGIN.search(text)
-    body, end, _ = text[begin_marker.end() :].partition("-----END ") if begin_marker else ("", "", "")
-    if not end:
+    body, end_marker, _ = text[begin_marker.end() :].partition("-----END ") if begin_marker else ("", "", "")
+    if not end_marker:
         raise ValueError("no public key in PEM")
     der = decode_base64("".join(word for line in body.splitlines() if ":" not in line for word in line.split()))
     check_key_algorithm(der)
@@ -107,7 +107,7 @@ def read_public_key(text: str) -> PublicKeyTypes:
             return load_subject_key(x509.load_pem_x509_certificate(text.encode("ascii", "replace")))
         return load_public_key(text)
     except UNREADABLE as error:
-        raise ValueError("no key in PEM that can be read") from error
+        raise ValueError("no key in PEM format could be parsed") from error
 
 
 def is_ca_certificate(certificate: x509.Certificate) -> bool:
@@ -141,7 +141,7 @@ def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> Non
         with expose_as_file(_normalize_line_endings(f"{certificate}\n{key}\n".encode())) as path:
             context.load_cert_chain(path, password=lambda: "")
     except (OSError, ValueError):
-        raise ValueError("no certificate with its key") from None
+        raise ValueError("not a valid pair of certificate and private key") from None
 
 
 def trust_file(context: ssl.SSLContext, file: str | Path) -> None:

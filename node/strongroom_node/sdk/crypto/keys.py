@@ -22,7 +22,7 @@ PRIVATE_KEY_BYTES_MAX: Final = 16 << 10
 """In DER. RSA-16384, the largest key that OpenSSL uses, has 9.3 KiB."""
 
 _SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
-_BEFORE_OID: Final = re.compile(_SEQUENCE + rb"(?P<version>\x02\x01.)?" + _SEQUENCE, re.DOTALL)
+_OID_PREFIX: Final = re.compile(_SEQUENCE + rb"(?P<version>\x02\x01.)?" + _SEQUENCE, re.DOTALL)
 """The bytes before the algorithm's OID in PKCS#8, which has a version, and in SubjectPublicKeyInfo."""
 _DIFFIE_HELLMAN: Final = (bytes.fromhex("06092a864886f70d010301"), bytes.fromhex("06072a8648ce3e0201"))
 """dhKeyAgreement (PKCS#3) and dhpublicnumber (RFC 3279)."""
@@ -45,7 +45,7 @@ _SIGNING_ALGORITHMS: Final = frozenset(
 
 def check_key_algorithm(der: bytes) -> None:
     """Raise ValueError for a private or public key whose algorithm makes loading it expensive."""
-    prefix = _BEFORE_OID.match(der)
+    prefix = _OID_PREFIX.match(der)
     if prefix is None:
         return
     if der.startswith(_DIFFIE_HELLMAN, prefix.end()):
@@ -56,7 +56,7 @@ def check_key_algorithm(der: bytes) -> None:
 
 def is_pss_only(der: bytes) -> bool:
     """Return whether a key is restricted to RSASSA-PSS. A loaded key no longer has that information."""
-    prefix = _BEFORE_OID.match(der)
+    prefix = _OID_PREFIX.match(der)
     return prefix is not None and der.startswith(_RSASSA_PSS, prefix.end())
 
 
@@ -95,7 +95,7 @@ def validate_private_key(key: PrivateKeyTypes) -> None:
             algorithm = ec.ECDSA(hashes.SHA256())
             key.public_key().verify(key.sign(message, algorithm), message, algorithm)
     except (InvalidSignature, InternalError) as error:
-        raise ValueError("the numbers of the key do not belong together") from error
+        raise ValueError("the numbers of the key are inconsistent") from error
 
 
 def check_rsa_numbers(numbers: rsa.RSAPrivateNumbers) -> None:
@@ -114,4 +114,4 @@ def check_rsa_numbers(numbers: rsa.RSAPrivateNumbers) -> None:
         and numbers.iqmp * q % p == 1
     )
     if not is_consistent:
-        raise ValueError("the numbers of the RSA key do not belong together")
+        raise ValueError("the numbers of the RSA key are inconsistent")

@@ -38,12 +38,12 @@ def _encode_output(raw: bytes, encoding: str) -> str:
 
 def _parse_byte_count(request: Request) -> int:
     """Return the requested number of bytes. The URL takes precedence over the body. Raises BadRequest."""
-    url = request.fields.get("urlbytes")
-    if url is None:
+    url_count = request.fields.get("urlbytes")
+    if url_count is None:
         count = int(request.get("bytes", RANDOM_BYTES_DEFAULT))
     else:
         try:
-            count = int(Int().coerce(url))
+            count = int(Int().coerce(url_count))
         except FieldInvalid as error:
             raise BadRequest("error parsing url-set byte count") from error
     if count < 1:

@@ -17,7 +17,7 @@ class PluginBroken(Exception):
 
 def find_plugins(group: str) -> dict[str, EntryPoint]:
     """Return the installed plugins of a group by name, without importing them. Reads the disk for some milliseconds."""
-    return {point.name: point for point in entry_points(group=group)}
+    return {entry_point.name: entry_point for entry_point in entry_points(group=group)}
 
 
 def load_plugin(point: EntryPoint, kind: type[T]) -> T:

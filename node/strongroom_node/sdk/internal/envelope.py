@@ -31,16 +31,16 @@ def build_envelope(request_id: str, response: Response) -> Envelope:
 
     A wrapped response has an empty request ID and no data, because it must reveal nothing about its contents.
     """
-    wrapped, secret, auth = response.wrap_info, response.secret, response.auth
+    wrap_info, secret, auth = response.wrap_info, response.secret, response.auth
     return Envelope(
-        request_id="" if wrapped is not None else request_id,
+        request_id="" if wrap_info is not None else request_id,
         lease_id="" if secret is None else secret.lease_id,
         renewable=secret is not None and secret.renewable,
         lease_duration=response.lease_duration if secret is None else int(secret.ttl),
-        data=None if wrapped is not None else response.data,
-        wrap_info=None if wrapped is None else _format_wrap_info(wrapped),
+        data=None if wrap_info is not None else response.data,
+        wrap_info=None if wrap_info is None else _format_wrap_info(wrap_info),
         warnings=response.warnings or None,
-        auth=None if auth is None or wrapped is not None else _format_auth(auth),
+        auth=None if auth is None or wrap_info is not None else _format_auth(auth),
         mount_type=response.mount_type,
     )
 

@@ -40,8 +40,8 @@ def _format_path_help(request: Request, path: Path) -> str:
     )
     if path.bodies:
         lines += ["", "## BODIES", "", f"    {', '.join(sorted(path.bodies))}"]
-    if token := _describe_token_requirement(path):
-        lines += ["", "## TOKEN", "", f"    {token}"]
+    if token_requirement := _describe_token_requirement(path):
+        lines += ["", "## TOKEN", "", f"    {token_requirement}"]
     operations = [operation.value for operation in _OPERATIONS if path.handler(operation) is not None]
     lines += ["", "## OPERATIONS", "", f"    {', '.join(operations)}"]
     if path.description:

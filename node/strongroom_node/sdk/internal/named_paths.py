@@ -14,7 +14,7 @@ _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 @renamed_members(written="build_path")
 class NamedPath(NamedTuple):
-    """A declared path, the field that holds such a name, and the path segments that contain it."""
+    """A declared path, its field whose value has several spellings, and the path segments that contain the value."""
 
     path: Path
     field: str
@@ -30,7 +30,7 @@ class NamedPath(NamedTuple):
 
 
 def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
-    """Return the paths that contain such a name, keyed by `id(path)` for a fast lookup on every request."""
+    """Return the paths that contain a name with several spellings, keyed by `id(path)` for a fast lookup."""
     return {id(path): named_path for path in paths if (named_path := _find_name(path)) is not None}
 
 
@@ -39,9 +39,13 @@ def _find_name(path: Path) -> NamedPath | None:
         declaration = path.fields.get(match[1])
         if declaration is None or (declaration.fold is Field.fold and not declaration.has_slash):
             continue
-        first = path.pattern.count("/", 0, match.start())
+        first_segment = path.pattern.count("/", 0, match.start())
         fold = None if declaration.fold is Field.fold else declaration.fold
-        return NamedPath(path, match[1], Spelling(first, None if match[2] else first + 1, fold, declaration.has_slash))
+        return NamedPath(
+            path,
+            match[1],
+            Spelling(first_segment, None if match[2] else first_segment + 1, fold, declaration.has_slash),
+        )
     return None
 
 

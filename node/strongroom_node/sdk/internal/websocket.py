@@ -1,7 +1,7 @@
 """The server's side of a WebSocket (RFC 6455): the handshake and outgoing frames. No I/O. Import it on first use.
 
 A handler returns `Response(stream=Stream(frames, WEBSOCKET), headers=accept_upgrade(...))`. Each chunk of the stream
-is whole frames, the first is empty, and the last ends with a close frame.
+consists of complete frames. The first chunk is empty, and the last ends with a close frame.
 """
 
 import base64

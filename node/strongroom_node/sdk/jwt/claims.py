@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 from strongroom_node.sdk.errors import BadRequest
 
 LEEWAY_SECONDS: Final = 150.0
-"""Default validity of a token without `exp` (counted from its start) or without a start (counted back from `exp`)."""
+"""Default validity of a token without `exp` (counted from `nbf` or `iat`), or with only `exp` (counted back)."""
 SKEW_SECONDS: Final = 60.0
 """Default allowance for clock skew."""
 
@@ -22,7 +22,7 @@ class ExpectedClaims(NamedTuple):
 
 
 class Leeways(NamedTuple):
-    """The seconds of validity that a token without `exp` or without a start has, and the allowed clock skew."""
+    """The validity of a token that lacks `exp`, or lacks both `nbf` and `iat`, and the clock skew, all in seconds."""
 
     expiration: float = LEEWAY_SECONDS
     not_before: float = LEEWAY_SECONDS
@@ -60,17 +60,17 @@ def read_audiences(claims: Claims) -> list[str]:
 
 
 def _check_times(claims: Claims, leeways: Leeways, now: float) -> None:
-    issued, not_before, expires_at = (read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
-    if not (issued or not_before or expires_at):
+    issued_at, not_before, expires_at = (read_time_claim(claims, name) for name in ("iat", "nbf", "exp"))
+    if not (issued_at or not_before or expires_at):
         raise build_validation_error("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
-    expires_at = expires_at or max(issued, not_before) + leeways.expiration
-    not_before = not_before or issued or expires_at - leeways.not_before
+    expires_at = expires_at or max(issued_at, not_before) + leeways.expiration
+    not_before = not_before or issued_at or expires_at - leeways.not_before
     skew = leeways.clock_skew
     if now + skew < not_before:
         raise build_validation_error("invalid not before (nbf) claim: token not yet valid")
     if now - skew > expires_at:
         raise build_validation_error("invalid expiration time (exp) claim: token is expired")
-    if now + skew < issued:
+    if now + skew < issued_at:
         raise build_validation_error("invalid issued at (iat) claim: token issued in the future")
 
 

@@ -26,9 +26,9 @@ async def verify_with_key_sets(
     Keys are fetched again if the token names an unknown key, or names none and no cached key verifies it. An
     unreachable key set does not block the tokens of the others.
     """
-    ordered = sorted(key_sets, key=lambda key_set: not token.has_known_key_id(key_set.cached or ()))
+    ordered_key_sets = sorted(key_sets, key=lambda key_set: not token.has_known_key_id(key_set.cached or ()))
     failure = None
-    for may_refresh, key_set in product((False, True), ordered):
+    for may_refresh, key_set in product((False, True), ordered_key_sets):
         try:
             keys = await (key_set.get(token.has_known_key_id) if may_refresh else key_set.get())
         except UpstreamFailed as error:

@@ -44,8 +44,8 @@ class ProviderCache(Generic[T]):
         """
         cached = self._get_usable_response()
         is_insufficient = cached is None or not is_enough(cached)
-        is_old = self._now() - self._cached_at >= CACHE_TTL_SECONDS
-        if is_insufficient or (is_old and not self._fetch_lock.locked()):
+        is_expired = self._now() - self._cached_at >= CACHE_TTL_SECONDS
+        if is_insufficient or (is_expired and not self._fetch_lock.locked()):
             async with self._fetch_lock:  # waiters reuse the first caller's result
                 if abs(self._now() - self._fetched_at) >= REFRESH_INTERVAL_SECONDS_MIN:
                     await self._refresh()

@@ -52,16 +52,16 @@ def _load_document(text: str, size_max: int) -> Any:
 def _require_bounded_expansion(root: yaml.Node, size_max: int) -> None:
     """Raise ValueError if a document with its aliases expanded has more than `size_max` nodes and characters."""
     size = 0
-    pending = [root]
-    while pending:
-        node = pending.pop()
+    pending_nodes = [root]
+    while pending_nodes:
+        node = pending_nodes.pop()
         size += len(node.value)
         if size > size_max:
             raise ValueError(f"YAML aliases expand the text to more than {size_max} characters")
         if isinstance(node, yaml.MappingNode):
-            pending += [child for pair in node.value for child in pair]
+            pending_nodes += [child for pair in node.value for child in pair]
         elif isinstance(node, yaml.SequenceNode):
-            pending += node.value
+            pending_nodes += node.value
 
 
 def _normalize_value(value: Any, kind: inspect.Type) -> Any:

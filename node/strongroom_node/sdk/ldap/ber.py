@@ -24,8 +24,8 @@ def encode_element(tag: int, *parts: bytes) -> bytes:
     length = len(content)
     if length < 0x80:
         return bytes((tag, length)) + content
-    size = length.to_bytes((length.bit_length() + 7) // 8)
-    return bytes((tag, 0x80 | len(size))) + size + content
+    encoded_length = length.to_bytes((length.bit_length() + 7) // 8)
+    return bytes((tag, 0x80 | len(encoded_length))) + encoded_length + content
 
 
 def encode_integer(number: int, tag: int = INTEGER) -> bytes:
@@ -45,13 +45,13 @@ def find_span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
     """
     if len(data) < at + 2:
         return None
-    first = data[at + 1]
-    if first < 0x80:
-        return at + 2, at + 2 + first
-    count = first & 0x7F
-    if not 1 <= count <= _LENGTH_BYTES_MAX:
+    length_byte = data[at + 1]
+    if length_byte < 0x80:
+        return at + 2, at + 2 + length_byte
+    length_size = length_byte & 0x7F
+    if not 1 <= length_size <= _LENGTH_BYTES_MAX:
         raise BERInvalid("a length has a form that LDAP does not use")
-    start = at + 2 + count
+    start = at + 2 + length_size
     if len(data) < start:
         return None
     return start, start + int.from_bytes(data[at + 2 : start])

@@ -85,7 +85,7 @@ class Modification:
 
 
 class Scope(IntEnum):
-    """How far below its base a search looks."""
+    """The search scope (RFC 4511, section 4.5.1.2)."""
 
     BASE = 0
     SUBTREE = 2
@@ -138,7 +138,7 @@ class _MessageProtocol(asyncio.Protocol):
     def require_no_pending_data(self) -> None:
         """Raise DirectoryFailed if data follows the StartTLS response: it would be mistaken for TLS-protected data."""
         if self.buffer:
-            raise DirectoryFailed("the directory sent more than its consent to TLS")
+            raise DirectoryFailed("the directory sent unexpected data after its StartTLS response")
 
     async def read_message(self) -> bytes:
         """Return the content of the next message. Raises DirectoryDisconnected or BERInvalid."""
@@ -172,9 +172,9 @@ class Connection:
     ) -> "Connection":
         """Connect, optionally with TLS or StartTLS. Raises OSError or DirectoryFailed."""
         loop = asyncio.get_running_loop()
-        name = host if tls is not None and not starts_tls else None
+        server_hostname = host if tls is not None and not starts_tls else None
         transport, protocol = await loop.create_connection(
-            _MessageProtocol, host, port, ssl=None if starts_tls else tls, server_hostname=name
+            _MessageProtocol, host, port, ssl=None if starts_tls else tls, server_hostname=server_hostname
         )
         connection = cls(transport, protocol, seconds)
         if tls is None or not starts_tls:
@@ -336,17 +336,17 @@ class Connection:
 
     async def _receive_response(self) -> tuple[int, bytes, bytes]:
         """Return the tag, content and controls of the next response to the latest request."""
-        (_, number), (tag, content), *optional_elements = decode_elements(await self._protocol.read_message())
-        if int.from_bytes(number) != self._message_id:  # 0 is a notice of disconnection
+        (_, message_id), (tag, content), *optional_elements = decode_elements(await self._protocol.read_message())
+        if int.from_bytes(message_id) != self._message_id:  # 0 is a notice of disconnection
             raise DirectoryDisconnected("the directory closed the connection")
         return tag, content, optional_elements[0][1] if optional_elements else b""
 
 
 @asynccontextmanager
-async def _guard_response(seconds: float) -> AsyncIterator[None]:
+async def _guard_response(timeout_seconds: float) -> AsyncIterator[None]:
     """Apply the response timeout, and translate timeouts and parsing errors into DirectoryFailed."""
     try:
-        async with asyncio.timeout(seconds or None):
+        async with asyncio.timeout(timeout_seconds or None):
             yield
     except TimeoutError:
         raise DirectoryFailed("the request to the directory timed out") from None
@@ -356,8 +356,8 @@ async def _guard_response(seconds: float) -> AsyncIterator[None]:
 
 def _check_result(result: bytes) -> None:
     """Raise DirectoryErrorResult unless the result code is success."""
-    (kind, code), *details = decode_elements(result)
-    if kind != ENUMERATED or not code:
+    (tag, code), *details = decode_elements(result)
+    if tag != ENUMERATED or not code:
         raise ValueError
     if any(code):
         diagnostic = details[1][1] if len(details) > 1 else b""
@@ -378,14 +378,13 @@ def _parse_entry(content: bytes) -> Entry:
     next_indexes: dict[str, int] = {}
     for _, attribute in decode_elements(attributes):
         (_, description), (_, values) = decode_elements(attribute)
-        name, _, last = description.decode("ascii").lower().partition(";range=")
+        name, _, value_range = description.decode("ascii").lower().partition(";range=")
         attribute_values = [value for _, value in decode_elements(values)]
-        if (
-            attribute_values or name not in values_by_attribute
-        ):  # next to a range, Active Directory also lists the attribute without values
+        # Next to a range, Active Directory also lists the attribute without values.
+        if attribute_values or name not in values_by_attribute:
             values_by_attribute[name] = attribute_values
-        if last and not last.endswith("-*"):
-            next_indexes[name] = int(last.partition("-")[2]) + 1
+        if value_range and not value_range.endswith("-*"):
+            next_indexes[name] = int(value_range.partition("-")[2]) + 1
     return Entry(dn.decode("utf-8", "replace"), values_by_attribute, next_indexes)
 
 

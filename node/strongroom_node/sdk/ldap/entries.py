@@ -1,4 +1,4 @@
-"""Find an entry by a name with which it binds, or by the ID that stays the same when it is moved."""
+"""Find an LDAP entry by its bind name, or by its unique ID, which does not change when the entry is moved."""
 
 import re
 from typing import Final, NamedTuple
@@ -83,7 +83,7 @@ async def find_domain_accounts(connection: Connection, name: str) -> list[str] |
         return dns
     if "\\" in name or "@" in name:
         domain_name, _, account = name.partition("\\") if "\\" in name else name.rpartition("@")[::-1]
-        if await _is_own_domain(connection, configuration, domain, domain_name):  # a trusted domain may have a namesake
+        if await _is_own_domain(connection, configuration, domain, domain_name):  # a trusted domain may reuse the name
             return await find("sAMAccountName", account)
     if (guid := _GUID.fullmatch(name)) or _SID.fullmatch(name):
         entry = await _read_entry(connection, f"<GUID={guid[1]}>" if guid else f"<SID={name}>", *NO_ATTRIBUTES)
@@ -103,9 +103,9 @@ async def find_domain_accounts(connection: Connection, name: str) -> list[str] |
 async def _is_own_domain(connection: Connection, configuration: str, domain: str, name: str) -> bool:
     """Return whether `name` is the domain's NetBIOS name, its DNS name, or a UPN suffix of the forest."""
     name = filters.escape(name)
-    own_names = f"(&(nCName={filters.escape(domain)})(|(nETBIOSName={name})(dnsRoot={name})))"
+    domain_filter = f"(&(nCName={filters.escape(domain)})(|(nETBIOSName={name})(dnsRoot={name})))"
     return bool(
-        await _search_visible(connection, f"CN=Partitions,{configuration}", f"(|{own_names}(uPNSuffixes={name}))")
+        await _search_visible(connection, f"CN=Partitions,{configuration}", f"(|{domain_filter}(uPNSuffixes={name}))")
     )
 
 

@@ -10,10 +10,10 @@ from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, encode_boolean, encod
 
 FILTER_CHARACTERS_MAX: Final = 8192
 DEPTH_MAX: Final = 32
-_STEPS_MAX: Final = 10_000
+_TEMPLATE_STEPS_MAX: Final = 10_000
 """Enough for a filter of the maximum length that consists of fields. Every login renders the template."""
 
-_SETS: Final = {"&": 0xA0, "|": 0xA1}
+_SET_OPERATOR_TAGS: Final = {"&": 0xA0, "|": 0xA1}
 _NOT: Final = 0xA2
 _SUBSTRINGS: Final = 0xA4
 _PRESENT: Final = 0x87
@@ -21,10 +21,10 @@ _EXTENSIBLE: Final = 0xA9
 _COMPARISONS: Final = {"=": 0xA3, ">=": 0xA5, "<=": 0xA6, "~=": 0xA8}
 
 _ITEM: Final = re.compile(r"([A-Za-z0-9.;_-]+)(=|>=|<=|~=)([^()]*)")
-_RULE: Final = re.compile(r"([A-Za-z0-9.;_-]*)(:dn)?(?::([A-Za-z0-9.-]+))?:=([^()]*)")
+_EXTENSIBLE_MATCH: Final = re.compile(r"([A-Za-z0-9.;_-]*)(:dn)?(?::([A-Za-z0-9.-]+))?:=([^()]*)")
 _ESCAPE: Final = re.compile(rb"\\([0-9A-Fa-f]{2})?")
-_ACTION: Final = re.compile(r"\{\{([^{}]*)\}\}")
-_PLAIN: Final = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_@.")
+_TEMPLATE_ACTION: Final = re.compile(r"\{\{([^{}]*)\}\}")
+_UNESCAPED_BYTES: Final = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_@.")
 
 
 class FilterInvalid(ValueError):
@@ -33,7 +33,9 @@ class FilterInvalid(ValueError):
 
 def escape(value: str) -> str:
     """Escape a value so that it is literal anywhere in a filter or a distinguished name (RFC 4514 and 4515)."""
-    return "".join(chr(byte) if byte in _PLAIN else f"\\{byte:02x}" for byte in value.encode("utf-8", "replace"))
+    return "".join(
+        chr(byte) if byte in _UNESCAPED_BYTES else f"\\{byte:02x}" for byte in value.encode("utf-8", "replace")
+    )
 
 
 def fill(template: str, values: Mapping[str, str]) -> str:
@@ -44,7 +46,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
             tree = parse(template, BUILTINS)
         except TemplateError:
             return _fill_legacy_filter(template, fields)
-        return Evaluator(tree, BUILTINS, Budget(_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(fields)
+        return Evaluator(tree, BUILTINS, Budget(_TEMPLATE_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(fields)
     except (TemplateError, KeyError) as error:
         raise FilterInvalid(
             f"the template of a search filter is invalid; it may use {', '.join(values)} only"
@@ -53,7 +55,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
 
 def _fill_legacy_filter(template: str, fields: Mapping[str, str]) -> str:
     """Fill a stored filter that Go rejects but earlier releases accepted: `{{Username}}`, or a stray `{{`."""
-    return _ACTION.sub(lambda action: fields[action[1].strip("- \t\r\n").removeprefix(".")], template)
+    return _TEMPLATE_ACTION.sub(lambda action: fields[action[1].strip("- \t\r\n").removeprefix(".")], template)
 
 
 def encode(text: str) -> bytes:
@@ -63,7 +65,7 @@ def encode(text: str) -> bytes:
         raise FilterInvalid(f"the search filter exceeds {FILTER_CHARACTERS_MAX} characters")
     encoded_filter, end = _parse_filter(text, 0, 0)
     if end != len(text):
-        raise FilterInvalid("something follows the search filter")
+        raise FilterInvalid("the search filter has trailing characters")
     return encoded_filter
 
 
@@ -74,17 +76,17 @@ def _parse_filter(text: str, offset: int, depth: int) -> tuple[bytes, int]:
     if not text.startswith("(", offset):
         raise FilterInvalid("a search filter must start with a parenthesis")
     offset += 1
-    kind = text[offset : offset + 1]
-    if kind == "!":
+    operator = text[offset : offset + 1]
+    if operator == "!":
         encoded, offset = _parse_filter(text, offset + 1, depth + 1)
         encoded = encode_element(_NOT, encoded)
-    elif kind in _SETS:
+    elif operator in _SET_OPERATOR_TAGS:
         parts: list[bytes] = []
         offset += 1
         while text.startswith("(", offset):
             part, offset = _parse_filter(text, offset, depth + 1)
             parts.append(part)
-        encoded = encode_element(_SETS[kind], *parts)
+        encoded = encode_element(_SET_OPERATOR_TAGS[operator], *parts)
     else:
         encoded, offset = _parse_item(text, offset)
     if not text.startswith(")", offset):
@@ -111,9 +113,9 @@ def _parse_item(text: str, offset: int) -> tuple[bytes, int]:
 
 def _parse_extensible_match(text: str, offset: int) -> tuple[bytes, int]:
     """Parse an extensible match, such as `(memberOf:1.2.840.113556.1.4.1941:=cn=...)`."""
-    match = _RULE.match(text, offset)
+    match = _EXTENSIBLE_MATCH.match(text, offset)
     if match is None or not (match[1] or match[3]):
-        raise FilterInvalid("a part of the search filter compares nothing")
+        raise FilterInvalid("an item of the search filter is not a valid comparison")
     encoded_elements = [encode_element(0x81, match[3].encode())] if match[3] else []
     if match[1]:
         encoded_elements.append(encode_element(0x82, match[1].encode()))

@@ -67,22 +67,22 @@ def parse_ldif(text: str) -> list[ChangeRecord]:
             blocks.append([])
         elif not line.startswith("#"):
             blocks[-1].append(_parse_line(number, line))
-    first = next((block for block in blocks if block), [])
-    if first and (first[0].keyword, first[0].folded_value) == ("version", "1"):
-        del first[0]
+    first_block = next((block for block in blocks if block), [])
+    if first_block and (first_block[0].keyword, first_block[0].folded_value) == ("version", "1"):
+        del first_block[0]
     return [_parse_record(block) for block in blocks if block]
 
 
 def _unfold_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each logical line with the number of its first physical line. A line of only spaces counts as empty."""
-    start, parts = 0, [""]
+    first_line_number, parts = 0, [""]
     for number, line in enumerate(re.split(r"\r?\n", text), 1):
         if line.startswith(" ") and line.strip() and parts[0]:
             parts.append(line[1:])
         else:
-            yield start, "".join(parts)
-            start, parts = number, [line if line.strip() else ""]
-    yield start, "".join(parts)
+            yield first_line_number, "".join(parts)
+            first_line_number, parts = number, [line if line.strip() else ""]
+    yield first_line_number, "".join(parts)
 
 
 def _parse_line(number: int, line: str) -> _Line:
@@ -110,18 +110,24 @@ def _parse_record(lines: list[_Line]) -> ChangeRecord:
         raise LDIFInvalid(head.number, "the DN is not UTF-8") from None
     if body and body[0].keyword == "control":
         raise LDIFInvalid(body[0].number, "controls are not supported")
-    kind = body.pop(0).folded_value if body and body[0].keyword == "changetype" else "add"
+    change_type = body.pop(0).folded_value if body and body[0].keyword == "changetype" else "add"
     if misplaced := [line for line in body if line.keyword in {"dn", "changetype"}]:
         raise LDIFInvalid(misplaced[0].number, 'records need an empty line between them, and "changetype" after "dn"')
-    if kind not in {"add", "modify", "delete"}:
+    if change_type not in {"add", "modify", "delete"}:
         raise LDIFInvalid(lines[1].number, "changetype must be add, modify or delete")
     while body and body[-1].name == _SEPARATOR:
         body.pop()
-    if bool(body) == (kind == "delete"):
-        raise LDIFInvalid(head.number, f"a record of changetype {kind} {'takes no' if body else 'needs'} attributes")
-    if kind == "delete":
+    if bool(body) == (change_type == "delete"):
+        raise LDIFInvalid(
+            head.number, f"a record of changetype {change_type} {'takes no' if body else 'needs'} attributes"
+        )
+    if change_type == "delete":
         return DeleteRecord(dn)
-    return AddRecord(dn, _collect_attributes(body)) if kind == "add" else ModifyRecord(dn, _parse_modifications(body))
+    return (
+        AddRecord(dn, _collect_attributes(body))
+        if change_type == "add"
+        else ModifyRecord(dn, _parse_modifications(body))
+    )
 
 
 def _collect_attributes(lines: list[_Line]) -> dict[str, list[bytes]]:

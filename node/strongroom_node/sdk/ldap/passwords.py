@@ -4,7 +4,7 @@ from typing import Final
 
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Modification, ModifyOperation
 
-_NO_PASSWORD_MODIFY: Final = frozenset({2, 13, 53})
+_PASSWORD_MODIFY_UNSUPPORTED_CODES: Final = frozenset({2, 13, 53})
 """Results of servers that lack the Password Modify operation, or offer it only over TLS."""
 
 
@@ -26,6 +26,6 @@ async def change_password(
         try:
             await connection.set_password(dn, password)  # preferred, because the server then stores a hash
         except DirectoryErrorResult as error:
-            if error.code not in _NO_PASSWORD_MODIFY:
+            if error.code not in _PASSWORD_MODIFY_UNSUPPORTED_CODES:
                 raise
             await connection.replace(dn, "userPassword", password.encode())

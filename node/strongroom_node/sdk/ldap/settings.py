@@ -18,15 +18,15 @@ from strongroom_node.sdk.request import Request
 SERVERS_MAX: Final = 8
 """Maximum addresses in `url`. A login tries them in order."""
 
-_VERSIONS: Final = {
+_TLS_VERSIONS: Final = {
     "tls10": ssl.TLSVersion.TLSv1,
     "tls11": ssl.TLSVersion.TLSv1_1,
     "tls12": ssl.TLSVersion.TLSv1_2,
     "tls13": ssl.TLSVersion.TLSv1_3,
 }
-_PORTS: Final = {"ldap": 389, "ldaps": 636}
+_DEFAULT_PORTS: Final = {"ldap": 389, "ldaps": 636}
 ALIASES: Final = {"never": 0, "searching": 1, "finding": 2, "always": 3}
-_SECRETS: Final = frozenset({"bindpass", "client_tls_cert", "client_tls_key"})
+_SECRET_FIELDS: Final = frozenset({"bindpass", "client_tls_cert", "client_tls_key"})
 
 GROUP_FILTER: Final = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
 NO_GROUPS_FILTER: Final = "(!(objectClass=*))"
@@ -124,7 +124,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def describe(self) -> dict[str, Any]:
         """Return the settings for a read response, without passwords and keys."""
-        data = {name: getattr(self, name) for name in self.__struct_fields__ if name not in _SECRETS}
+        data = {name: getattr(self, name) for name in self.__struct_fields__ if name not in _SECRET_FIELDS}
         if self.groupfilter == NO_GROUPS_FILTER:
             data["groupfilter"] = ""
         return {name: int(value) if isinstance(value, float) else value for name, value in data.items()}
@@ -141,9 +141,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         context = create_client_context(
             Verification.NONE if self.insecure_tls else Verification.FULL,
             has_own_cas=bool(self.certificate),
-            minimum_version=_VERSIONS[self.tls_min_version],
+            minimum_version=_TLS_VERSIONS[self.tls_min_version],
         )
-        context.maximum_version = _VERSIONS[self.tls_max_version]
+        context.maximum_version = _TLS_VERSIONS[self.tls_max_version]
         try:
             if self.certificate:
                 trust_certificates(context, self.certificate)
@@ -153,7 +153,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             try:
                 load_certificate(context, self.client_tls_cert, self.client_tls_key)
             except ValueError:
-                raise ValueError("client_tls_cert and client_tls_key are no certificate with its key") from None
+                raise ValueError("client_tls_cert and client_tls_key are not a valid key pair") from None
         return context
 
 
@@ -168,7 +168,7 @@ def parse_settings(request: Request, before: Settings, names: Iterable[str] = FI
         dereference_aliases=new_settings.dereference_aliases or "never",
     )
     for name in ("tls_min_version", "tls_max_version"):
-        if getattr(new_settings, name) not in _VERSIONS:
+        if getattr(new_settings, name) not in _TLS_VERSIONS:
             raise BadRequest(f"invalid '{name}'")
     if new_settings.tls_max_version < new_settings.tls_min_version:
         raise BadRequest("'tls_max_version' must be greater than or equal to 'tls_min_version'")
@@ -199,9 +199,9 @@ def check_group_filter(settings: Settings) -> str:
 
 def _parse_address(url: str) -> Address:
     parts = urlsplit(url)
-    if parts.scheme not in _PORTS or not parts.hostname:
+    if parts.scheme not in _DEFAULT_PORTS or not parts.hostname:
         raise ValueError("'url' must list addresses such as ldap://host:389 or ldaps://host")
-    return Address(url, parts.hostname, parts.port or _PORTS[parts.scheme], parts.scheme == "ldaps")
+    return Address(url, parts.hostname, parts.port or _DEFAULT_PORTS[parts.scheme], parts.scheme == "ldaps")
 
 
 keep_released_names(__name__, fault_of_groupfilter="check_group_filter")

@@ -41,13 +41,16 @@ Function = Callable[[FunctionInputs, Sequence[Value]], Value]
 
 
 def _create_typed_function(
-    name: str, function: Callable[..., Value], *kinds: type, needs_inputs: bool = False
+    name: str, function: Callable[..., Value], *argument_types: type, needs_inputs: bool = False
 ) -> Function:
     """Wrap a function so that it accepts only arguments of these types."""
 
     def call(inputs: FunctionInputs, arguments: Sequence[Value]) -> Value:
-        if tuple(map(type, arguments)) != kinds:
-            expected = " and ".join({str: "a text", int: "a number"}[kind] for kind in kinds) or "nothing"
+        if tuple(map(type, arguments)) != argument_types:
+            expected = (
+                " and ".join({str: "a text", int: "a number"}[argument_type] for argument_type in argument_types)
+                or "nothing"
+            )
             raise TemplateInvalid(f"{name} of the username template takes {expected}")
         try:
             value = function(inputs, *arguments) if needs_inputs else function(*arguments)
@@ -100,24 +103,24 @@ _VERB: Final = re.compile(r"%(?:%|(-?\d{0,3}(?:\.\d{1,3})?)([svd])|)")
 
 
 def _printf(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
-    """Format `%s`, `%v`, `%d` and `%%`. A mistake is an error; Go would write a note about it into the username."""
-    remaining = list(arguments[1:])
+    """Format `%s`, `%v`, `%d` and `%%`. A mismatch raises, whereas Go would put `%!d(...)` into the username."""
+    unused_arguments = list(arguments[1:])
 
     def format_verb(verb: re.Match[str]) -> str:
         if verb[0] == "%%":
             return "%"
         is_number = verb[2] == "d"
-        if not verb[2] or not remaining or (is_number and type(remaining[0]) is not int):
+        if not verb[2] or not unused_arguments or (is_number and type(unused_arguments[0]) is not int):
             raise TemplateInvalid("printf of the username template takes %s, %v, %d and a value for each")
-        value = remaining.pop(0)
+        value = unused_arguments.pop(0)
         text = value if is_number else format_value(value)
         return f"%{verb[1]}{'d' if is_number else 's'}" % text
 
     if not arguments or not isinstance(arguments[0], str):
-        raise TemplateInvalid("printf of the username template begins with a text")
+        raise TemplateInvalid("printf of the username template needs a format string first")
     formatted = _VERB.sub(format_verb, arguments[0])
-    if remaining:
-        raise TemplateInvalid("printf of the username template has more values than places for them")
+    if unused_arguments:
+        raise TemplateInvalid("printf of the username template has more arguments than format verbs")
     return str(_check_length(formatted))
 
 

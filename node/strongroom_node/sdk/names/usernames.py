@@ -69,7 +69,7 @@ def _translate_error(error: TemplateError) -> TemplateInvalid:
 
 
 def _find_fields(nodes: Iterable[Node], *, is_dot_rebound: bool) -> Iterator[tuple[Selector, bool]]:
-    """Yield each `.Name` and `$.Name`, and whether a block around it has given the dot another value."""
+    """Yield each `.Name` and `$.Name`, and whether a block around it has rebound the dot."""
     for node in nodes:
         if isinstance(node, Block):
             rebinds_dot = node.keyword != "if" and str(node.pipeline) not in {".", "$"}

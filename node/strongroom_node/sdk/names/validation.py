@@ -61,8 +61,8 @@ def list_equivalent_spellings(username: str) -> tuple[str, ...]:
     """List lower-case spellings with the same folded form: the typed one, the folded one, then those with `ß`."""
     first, *segments = fold_case(username).split("ss", _SHARP_S_MAX)
     spellings = [first]
-    for part in segments:
-        spellings = [start + letters + part for start in spellings for letters in ("ss", "ß")]
+    for segment in segments:
+        spellings = [prefix + letters + segment for prefix in spellings for letters in ("ss", "ß")]
     return tuple(dict.fromkeys((lower_case(username), *spellings)))
 
 
@@ -82,13 +82,15 @@ def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> l
     """
     first, *segments = key.replace("%CF%82", "%CF%83").split("%CF%83")
     stored_spellings = [first]
-    for part in segments:
+    for segment in segments:
         stored_prefixes = [
             spelling
             for spelling in stored_spellings
             if any(stored_name.startswith(spelling) for stored_name in next_after(spelling))
         ]
-        stored_spellings = [spelling + sigma + part for spelling in stored_prefixes for sigma in ("%CF%82", "%CF%83")]
+        stored_spellings = [
+            spelling + sigma + segment for spelling in stored_prefixes for sigma in ("%CF%82", "%CF%83")
+        ]
     return list(dict.fromkeys((key, *stored_spellings)))
 
 

@@ -17,7 +17,7 @@ class DurationInvalid(ValueError):
 def parse_duration(value: str | float) -> float:
     """Convert a number of seconds, or a string such as "90", "1h30m", "5d" or "-1s", to seconds."""
     if isinstance(value, bool):
-        raise DurationInvalid("a boolean is no duration")
+        raise DurationInvalid("a boolean is not a duration")
     if isinstance(value, int) and abs(value) > SECONDS_MAX:
         raise DurationInvalid("duration out of range")  # checked before float(), which could overflow
     seconds = float(value) if isinstance(value, (int, float)) else _parse_text(value.strip())

@@ -80,7 +80,7 @@ class RotationTimes(NamedTuple):
             return now + RESUME_DELAY_SECONDS  # the request is about to set the first password
         if passwords.next or passwords.refusals or not self.period:
             return self.compute_after_step(passwords, now)
-        return max(now, self.compute_next(min(passwords.changed_at, now)))  # a fast clock may have set it
+        return max(now, self.compute_next(min(passwords.changed_at, now)))  # `changed_at` may be in the future
 
     def find_next_window(self, passwords: Passwords, now: float) -> float | None:
         """Return the next scheduled time if the window is closed, or None if the rotation may run now or is pending."""
@@ -182,19 +182,19 @@ class RotationScheduler(Generic[R]):
     async def store_step(
         self, engine: Engine, name: str, before: Passwords, after: Passwords, *, is_task: bool
     ) -> None:
-        """Implement `RotationTarget.store`. A request also moves the task; a running task moves itself when it ends."""
+        """Implement `RotationTarget.store`. A request also reschedules the task; a task reschedules itself."""
         key = self._get_key(name)
         with engine.view.transaction() as tx:
-            current = self._records.get(tx, key)
-            if current is None or current.passwords != before:
+            record = self._records.get(tx, key)
+            if record is None or record.passwords != before:
                 raise Unavailable(f"the {self._noun} was modified concurrently")
-            changed = current.with_rotation_step(after)
-            self._records.put(tx, key, current, changed)
+            updated_record = record.with_rotation_step(after)
+            self._records.put(tx, key, record, updated_record)
             if self._on_rotated is not None and after.given != before.given:
                 self._on_rotated(engine, tx, name)
             if not is_task:
-                due_time = changed.rotation_times.compute_after_step(after, engine.system.now())
-                engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, changed))
+                due_time = updated_record.rotation_times.compute_after_step(after, engine.system.now())
+                engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, updated_record))
         await tx.commit()
 
     async def run_task(self, rotate: Callable[[E, str], Awaitable[object]], engine: E, name: str) -> float | None:

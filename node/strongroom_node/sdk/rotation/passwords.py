@@ -90,14 +90,14 @@ def compute_next_step(
     if completed is Step.SET and not is_rejected:
         return passwords, Step.LOG_IN
     if completed is Step.LOG_IN and not is_rejected:
-        changed = Account(username=passwords.next_account.username, password=passwords.next)
-        return Passwords(given=changed, other=passwords.other and passwords.given, changed_at=now), Step.END
+        rotated_account = Account(username=passwords.next_account.username, password=passwords.next)
+        return Passwords(given=rotated_account, other=passwords.other and passwords.given, changed_at=now), Step.END
     if completed is Step.LOG_IN and not was_set:
         return passwords, Step.SET
     # A password that the system accepted stays. One that it rejected is discarded: each login with it would count
     # towards a lockout, and a corrected password policy could not replace it.
-    pending = passwords.next if completed is Step.LOG_IN else ""
-    return msgspec.structs.replace(passwords, next=pending, refusals=passwords.refusals + 1), Step.GIVE_UP
+    pending_password = passwords.next if completed is Step.LOG_IN else ""
+    return msgspec.structs.replace(passwords, next=pending_password, refusals=passwords.refusals + 1), Step.GIVE_UP
 
 
 class RotationTarget(Protocol):

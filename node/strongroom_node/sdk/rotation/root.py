@@ -61,7 +61,7 @@ class RootRotation(ABC, Generic[Change]):
         self.lock = asyncio.Lock()
         self._pending = Records("root-rotation", change_type)
         self._deletions = Records("root-key-deletion/", change_type)
-        self._attempt = ""
+        self._attempt_name = ""
         self._mount_path = engine.mount.path
 
     @abstractmethod
@@ -94,7 +94,7 @@ class RootRotation(ABC, Generic[Change]):
     async def record_attempt(self, change: Change) -> None:
         """Store the name of a key before it is created, so that the key is deleted if its secret is never stored."""
         with self.view.transaction() as tx:
-            self._attempt = self._schedule_deletion(tx, change, RootKey.NEW, LOST_KEY_SECONDS)
+            self._attempt_name = self._schedule_deletion(tx, change, RootKey.NEW, LOST_KEY_SECONDS)
         await tx.commit()
 
     async def rotate(self, *, is_scheduled: bool = False) -> tuple[Change, list[str]]:
@@ -154,14 +154,14 @@ class RootRotation(ABC, Generic[Change]):
                 _log.error("cannot delete a root credential of a disabled mount", path=self._mount_path, **details)
 
     async def _start(self) -> Change:
-        self._attempt = ""
+        self._attempt_name = ""
         change = await self.create_key()
         with self.view.transaction() as tx:
             self._pending.put(tx, "", None, change)
             self.system.schedule(tx, TASK.name, "root", self.system.now() + TASK_SECONDS)
-            if self._attempt:
-                self._deletions.put(tx, self._attempt, None, None)
-                self.system.schedule(tx, DELETION_TASK.name, self._attempt, 0)
+            if self._attempt_name:
+                self._deletions.put(tx, self._attempt_name, None, None)
+                self.system.schedule(tx, DELETION_TASK.name, self._attempt_name, 0)
         await tx.commit()
         return change
 
@@ -172,28 +172,28 @@ class RootRotation(ABC, Generic[Change]):
             return
         if self.find_configured_key(change) is RootKey.OLD:
             if not await self.is_new_key_accepted(change):
-                raise KeyNotPropagated(f"{self.cloud} does not know the new key yet")
+                raise KeyNotPropagated(f"{self.cloud} does not accept the new key yet")
             with self.view.transaction() as tx:
                 self.configure_new_key(tx, change)
             await tx.commit()
-        unneeded = self._select_unneeded_key(change)
+        unneeded_key = self._select_unneeded_key(change)
         if not self.overlap_seconds:
             await self.system.require_active()
-            await self.delete_key(change, unneeded)
-        await self._clear(change, unneeded, self.overlap_seconds)
+            await self.delete_key(change, unneeded_key)
+        await self._clear(change, unneeded_key, self.overlap_seconds)
 
     def _select_unneeded_key(self, change: Change) -> RootKey:
         """Return the key to delete. It is the new one unless that is configured: an operator may have set another."""
         return RootKey.OLD if self.find_configured_key(change) is RootKey.NEW else RootKey.NEW
 
-    async def _clear(self, change: Change, unneeded: RootKey, delay_seconds: float) -> None:
+    async def _clear(self, change: Change, unneeded_key: RootKey, delay_seconds: float) -> None:
         """Delete the pending record. With a delay, also schedule the deletion of the unneeded key."""
         with self.view.transaction() as tx:
             if self._pending.get(tx) == change:
                 self._pending.put(tx, "", change, None)
                 self.system.schedule(tx, TASK.name, "root", 0)
                 if delay_seconds:
-                    self._schedule_deletion(tx, change, unneeded, delay_seconds)
+                    self._schedule_deletion(tx, change, unneeded_key, delay_seconds)
         await tx.commit()
 
     def _schedule_deletion(self, tx: Transaction, change: Change, key: RootKey, delay_seconds: float) -> str:

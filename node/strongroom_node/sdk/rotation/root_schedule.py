@@ -55,7 +55,7 @@ class RootSchedule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         return bool(self.times.period or self.times.schedule)
 
     def compute_longest_interval(self, now: float) -> float:
-        """Return the most seconds between two of the next `INTERVALS_CHECKED` rotations; 0 if none is scheduled."""
+        """Return the longest of the next `INTERVALS_CHECKED` intervals in seconds; 0 if no rotation is scheduled."""
         if not self.is_enabled:
             return 0.0
         times = [self.times.compute_next(now)]
@@ -80,7 +80,7 @@ def update_root_schedule(before: RootSchedule, request: Request, now: float) -> 
 
 
 def schedule_root_rotation(system: SystemView, tx: Transaction, before: RootSchedule, after: RootSchedule) -> None:
-    """Move or cancel the task if the schedule has changed. Other writes must not postpone a rotation."""
+    """Reschedule or cancel the task if the schedule has changed. Other writes must not postpone a rotation."""
     if after.times != before.times:
         system.schedule(tx, TASK.name, "root", after.times.compute_next(system.now()))
 

@@ -58,10 +58,10 @@ def create_tls_context(pem: str) -> ssl.SSLContext:
 
 async def _load_system_tls_context() -> ssl.SSLContext:
     """Return the cached context that trusts the system's CAs. Reading them takes 20 ms, so a thread does that."""
-    source = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
-    if source not in _system_tls_contexts:
-        _system_tls_contexts[source] = await asyncio.to_thread(create_tls_context, "")
-    return _system_tls_contexts[source]
+    ca_locations = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
+    if ca_locations not in _system_tls_contexts:
+        _system_tls_contexts[ca_locations] = await asyncio.to_thread(create_tls_context, "")
+    return _system_tls_contexts[ca_locations]
 
 
 def parse_base_url(url: str) -> str:
@@ -69,7 +69,7 @@ def parse_base_url(url: str) -> str:
     parts = urlsplit(url)
     is_plain = not (parts.username is not None or parts.query or parts.fragment)
     if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or not is_plain:
-        raise ValueError("not a URL of HTTP without user, query and fragment")
+        raise ValueError("not an HTTP URL without user, query and fragment")
     return url.rstrip("/")
 
 

@@ -119,7 +119,7 @@ async def exchange(
         raise WebFailed(f"no response within {seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
         reason = _describe_error(error)
-        raise (WebDisconnected if reason == _CLOSED else WebFailed)(reason) from None
+        raise (WebDisconnected if reason == _CONNECTION_CLOSED_REASON else WebFailed)(reason) from None
 
 
 async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> WebResponse:
@@ -134,26 +134,26 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> We
     return WebResponse(response.status, headers, bytes(body))
 
 
-_CLOSED: Final = "the server closed the connection"
-_REASONS: Final[tuple[tuple[type[Exception], str], ...]] = (
+_CONNECTION_CLOSED_REASON: Final = "the server closed the connection"
+_REASONS_BY_ERROR_TYPE: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientProxyConnectionError, "the proxy of HTTP_PROXY or HTTPS_PROXY cannot be reached"),
     (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
-    (aiohttp.InvalidURL, "the address is no URL"),
+    (aiohttp.InvalidURL, "the address is not a URL"),
     (aiohttp.ClientConnectorCertificateError, "the server's certificate is not trusted, or is not for this address"),
     (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
-    (aiohttp.ClientSSLError, "the server does not speak TLS as we do"),
-    (aiohttp.ServerDisconnectedError, _CLOSED),
+    (aiohttp.ClientSSLError, "the TLS handshake with the server failed"),
+    (aiohttp.ServerDisconnectedError, _CONNECTION_CLOSED_REASON),
 )
 
 
 def _describe_error(error: Exception) -> str:
     """Describe a failure without the exception's own message, which contains the address."""
-    for kind, reason in _REASONS:
-        if isinstance(error, kind):
+    for error_type, reason in _REASONS_BY_ERROR_TYPE:
+        if isinstance(error, error_type):
             return reason
     if isinstance(error, aiohttp.ClientConnectorError):
         error_number = error.os_error.errno
         return f"cannot connect: {os.strerror(error_number).lower() if error_number else 'no route'}"
     if isinstance(error, aiohttp.ClientOSError):
-        return _CLOSED
+        return _CONNECTION_CLOSED_REASON
     return "the response is not HTTP"

@@ -141,11 +141,11 @@ async def test_renewal_rechecks_the_role(mount, aws):
 async def test_node_credentials_are_used_without_configured_keys(mount, aws, monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", aws.admin.access_key)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", aws.admin.secret_key)
-    monkeypatch.setattr(calls, "_session", calls._session.__wrapped__)
+    monkeypatch.setattr(calls, "_get_sdk_session", calls._get_sdk_session.__wrapped__)
     await mount.request("update", "config/client", {"access_key": "", "secret_key": ""})
     aws.make_user("gina")
     await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
-    monkeypatch.setattr(calls, "_session", lambda: None)
+    monkeypatch.setattr(calls, "_get_sdk_session", lambda: None)
     with pytest.raises(UpstreamFailed, match="no AWS keys"):
         await write_role(mount, "other", bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
 

@@ -38,7 +38,7 @@ async def test_omitted_fields_keep_their_values(node):
 async def test_an_endpoint_without_a_scheme_means_https(node, aws):
     await node.request("update", "aws/config/root", sts_endpoint=aws.address.removeprefix("http://"))
     await node.request("update", "aws/roles/session", credential_type="session_token")
-    assert "does not speak TLS" in (await node.expect_error("read", "aws/creds/session")).messages[0]
+    assert "TLS handshake" in (await node.expect_error("read", "aws/creds/session")).messages[0]
 
 
 async def test_invalid_root_config_is_rejected(node):
@@ -98,10 +98,10 @@ async def test_revocation_is_retryable_while_the_node_has_no_aws_credentials(nod
     await node.request("update", "aws/roles/user", credential_type="iam_user")
     response = await node.request("read", "aws/creds/user")
     await node.request("update", "aws/config/root", access_key="")
-    monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client._session", Session)
+    monkeypatch.setattr("strongroom_node.sdk.cloud.aws.client._get_sdk_session", Session)
     error = await node.expect_error("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
     assert isinstance(error, SystemUnreachable)
-    reason = "AWS' SDK gets no keys for this node: CredentialRetrievalError"
+    reason = "the AWS SDK cannot load this node's credentials: CredentialRetrievalError"
     assert error.messages == (f'aws "aws/" is unreachable ({reason})',)
     await node.request("update", "aws/config/root", **KEYS)
     await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)

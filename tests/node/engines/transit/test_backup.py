@@ -230,7 +230,7 @@ async def test_backup_with_inconsistent_rsa_numbers_is_rejected(transit, name):
     document = decode_backup(await read_backup(transit))
     document["policy"]["keys"]["1"]["rsa_key"][name] += 2
     error = await transit.expect_error("update", "restore/x", backup=encode_backup(document))
-    assert "do not belong together" in error or "cannot be read" in error
+    assert "are inconsistent" in error or "cannot be read" in error
 
 
 @pytest.mark.parametrize(

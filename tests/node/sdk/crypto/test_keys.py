@@ -51,7 +51,7 @@ def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
 
 
 def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
-    with pytest.raises(ValueError, match="no certificate with its key") as raised:
+    with pytest.raises(ValueError, match="not a valid pair") as raised:
         load_certificate(
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), SampleCA().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
         )
@@ -60,7 +60,7 @@ def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
 
 def test_composite_factors_fail_the_signature_and_not_a_primality_test():
     key = load_private_key(keys.composite_key())
-    with pytest.raises(ValueError, match="do not belong together"):
+    with pytest.raises(ValueError, match="are inconsistent"):
         validate_private_key(key)
     validate_private_key(keys.rsa_key())
 

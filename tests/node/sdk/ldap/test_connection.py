@@ -148,7 +148,7 @@ async def test_tls_requires_a_trusted_certificate(slapd, starts_tls):
 async def test_plaintext_after_the_starttls_response_is_rejected(scripted):
     """Otherwise an on-path attacker could inject the response to the first bind."""
     async with scripted(message(1, success(0x78)) + message(2, success(0x61)), waits=True) as port:
-        with pytest.raises(DirectoryFailed, match="more than its consent"):
+        with pytest.raises(DirectoryFailed, match="unexpected data after"):
             await Connection.open("127.0.0.1", port, ssl.create_default_context(), 5, starts_tls=True)
 
 

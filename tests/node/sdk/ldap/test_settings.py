@@ -72,5 +72,5 @@ def test_tls_context_follows_the_settings():
     assert context.check_hostname
     assert context.cert_store_stats()["x509_ca"] == 1
     assert parse(insecure_tls=True).tls().verify_mode is ssl.CERT_NONE
-    with pytest.raises(BadRequest, match="no certificate with its key"):
+    with pytest.raises(BadRequest, match="not a valid key pair"):
         parse(client_tls_cert=certificate, client_tls_key=ca.issue_cert("other").private_key_pem.bytes().decode())

@@ -214,5 +214,5 @@ async def test_client_certificate_is_presented(ca, tls_context, tls_server, ca_f
 
 async def test_plain_http_server_behind_an_https_address_is_reported(server):
     address = server.address.replace("http:", "https:")
-    with pytest.raises(SealUnavailable, match="does not speak TLS"):
+    with pytest.raises(SealUnavailable, match="TLS handshake"):
         await create_client(address).post("x", {})

@@ -20,11 +20,12 @@ from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.system import SystemView
 
-_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
+_API_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
 REASON_CHARACTERS_MAX: Final = 512
 
 MISSING: Final = "NoSuchEntity"
+"""The IAM error code for an object that does not exist."""
 PAGES_MAX: Final = 100
 """Maximum pages of one IAM list. A user or group has at most a few dozen keys, policies or groups."""
 
@@ -32,7 +33,7 @@ DEFAULT_RETRIES: Final = 3
 """The number of retries if `max_retries` is negative, as in the AWS SDK."""
 RETRY_BACKOFF: Final = Backoff(0.25)
 RETRIES_MAX: Final = 5
-"""Five delays add up to 7.75 s, while a client waits."""
+"""The backoff delays of five retries add up to 7.75 s, during which the client's request is blocked."""
 
 _NO_FEDERATION: Final = "workload identity is a feature of Vault Enterprise; omit access_key to use the node's keys"
 ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
@@ -43,7 +44,7 @@ ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
 }
 """Enterprise fields that Vault declares alongside the access key, in the engine and in the auth method."""
 ENTERPRISE_DEFAULTS: Final = {name: field.default for name, field in ENTERPRISE_FIELDS.items()}
-"""Their values in a read response."""
+"""The values of the Enterprise fields in a read response."""
 ENTERPRISE_RESPONSE: Final[Mapping[str, Field]] = {
     name: {bool: Bool, int: Int, str: Text}[type(value)]("Always empty.") for name, value in ENTERPRISE_DEFAULTS.items()
 }
@@ -113,7 +114,7 @@ class AWS:
     async def call(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
         """Sign and send one call. Raises AWSErrorResponse, or AWSUnavailable if there is no usable response."""
         url = build_endpoint_url(url)
-        body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
+        body = urlencode({"Action": action, "Version": _API_VERSIONS[service], **parameters}).encode()
         headers = sign_request(self.keys, service, region, url, body, self._now())
         return await send(url, headers, body, action, max_retries=self._max_retries)
 
@@ -135,8 +136,11 @@ class AWS:
         `target` is the API's name in `X-Amz-Target`, if that is not `service`.
         """
         url, body = build_endpoint_url(url), msgspec.json.encode(parameters)
-        protocol = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"{target or service}.{action}"}
-        headers = sign_request(self.keys, service, region, url, body, self._now(), protocol)
+        protocol_headers = {
+            "Content-Type": "application/x-amz-json-1.1",
+            "X-Amz-Target": f"{target or service}.{action}",
+        }
+        headers = sign_request(self.keys, service, region, url, body, self._now(), protocol_headers)
         try:
             response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
         except web.WebFailed as error:
@@ -176,7 +180,7 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
     The AWS SDK searches the environment, files, web identity, and container and instance metadata.
     """
     system.require_host_identity("set access_key and secret_key")
-    session = await system.run_blocking(_session)  # importing the SDK is slow
+    session = await system.run_blocking(_get_sdk_session)  # importing the SDK is slow
     keys = None if session is None else await _resolve_credentials(session)
     if keys is None:
         raise UpstreamFailed(
@@ -187,21 +191,21 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
 
 async def _resolve_credentials(session: Any) -> AWSKeys | None:
     """Return the credentials of an SDK session, if any. Raises UpstreamFailed if their provider fails."""
-    from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - an extra
+    from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - optional dependency
 
     try:
         credentials = await session.get_credentials()
         keys = None if credentials is None else await credentials.get_frozen_credentials()
     except (BotoCoreError, ClientError) as error:  # its message may quote a response that holds credentials
-        raise UpstreamFailed(f"AWS' SDK gets no keys for this node: {type(error).__name__}") from None
+        raise UpstreamFailed(f"the AWS SDK cannot load this node's credentials: {type(error).__name__}") from None
     return None if keys is None else AWSKeys(keys.access_key, keys.secret_key, keys.token or "")
 
 
 @cache
-def _session() -> Any:
+def _get_sdk_session() -> Any:
     """Return the SDK session, which caches and refreshes credentials, or None if the SDK is not installed."""
     try:
-        from aiobotocore.session import get_session  # noqa: PLC0415 - an extra
+        from aiobotocore.session import get_session  # noqa: PLC0415 - optional dependency
     except ImportError:
         return None
     return get_session()
@@ -210,8 +214,8 @@ def _session() -> Any:
 async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *, max_retries: int = 0) -> ET.Element:
     """Send a signed call and return the root of its response. Raises AWSErrorResponse or AWSUnavailable.
 
-    A throttled call is retried up to `max_retries` times, and so is one that got a 5xx, unless it creates a user or a
-    key: the failed call may have taken effect, and no lease or role would track the second key.
+    A call is retried up to `max_retries` times if it is throttled or gets a 5xx. A call that creates a user or a key is
+    not retried after a 5xx: it may have taken effect, and no lease or role would track the second key.
     """
     for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
         try:
@@ -236,7 +240,7 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
 
 
 def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
-    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # the second is EC2's
+    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # EC2 uses the second
     if status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS responded to {action} with status {status}"
         return AWSUnavailable(message, is_throttled=is_throttled, status=status)

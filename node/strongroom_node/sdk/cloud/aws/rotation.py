@@ -55,7 +55,7 @@ class RootKeyEngine(Engine, ABC):
         """Call the configured endpoint of IAM or STS with a key. Raises AWSErrorResponse if AWS rejects the call."""
 
     async def wait_for_key(self, keys: AWSKeys, *calls: tuple[str, str]) -> bool:
-        """Wait some seconds until AWS accepts a new key for each service and action, and return whether it does."""
+        """Poll until AWS accepts a new key for each service and action. Return False after `KEY_ATTEMPTS`."""
         for _ in range(KEY_ATTEMPTS):
             try:
                 for service, action in calls:
@@ -98,35 +98,35 @@ class AccessKeyRotation(RootRotation[KeyRotation]):
     async def create_key(self) -> KeyRotation:
         """Create the user's second access key. Raises BadRequest if no key can be created."""
         engine = self._engine
-        root, path = engine.root_key, engine.root_records.prefix
-        if not root.access_key:
+        root_key, config_path = engine.root_key, engine.root_records.prefix
+        if not root_key.access_key:
             raise BadRequest("Cannot call config/rotate-root when either access_key or secret_key is empty")
         try:
-            user = (await engine.call_with_key(root, "iam", "GetUser")).findtext(".//{*}User/{*}UserName", "")
+            user = (await engine.call_with_key(root_key, "iam", "GetUser")).findtext(".//{*}User/{*}UserName", "")
             if not user:
                 raise BadRequest(
-                    f"the keys of {path} belong to the AWS account's root user: use the keys of an IAM user"
+                    f"the keys of {config_path} belong to the AWS account's root user: use the keys of an IAM user"
                 )
             keys = await self._list_access_keys(user)
             if len(keys) >= KEYS_MAX:
                 raise BadRequest(
                     f"AWS allows two access keys per user, and {user} has {' and '.join(keys)} already. "
-                    f"{root.access_key} is the key of {path}: delete the other one"
+                    f"{root_key.access_key} is the key of {config_path}: delete the other one"
                 )
             await engine.system.require_active()
-            created = await engine.call_with_key(root, "iam", "CreateAccessKey", UserName=user)
+            response = await engine.call_with_key(root_key, "iam", "CreateAccessKey", UserName=user)
         except AWSErrorResponse as error:
             raise BadRequest(describe_aws_error(error)) from None
-        key_id, secret = (created.findtext(f".//{{*}}{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
-        return KeyRotation(user=user, old_access_key=root.access_key, access_key=key_id, secret_key=secret)
+        key_id, secret = (response.findtext(f".//{{*}}{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
+        return KeyRotation(user=user, old_access_key=root_key.access_key, access_key=key_id, secret_key=secret)
 
     async def is_new_key_accepted(self, change: KeyRotation) -> bool:
-        """Try the key with both IAM and STS, which learn of it separately."""
+        """Try the new key with both IAM and STS, because it propagates to them separately."""
         new_key = AWSKeys(change.access_key, change.secret_key)
         return await self._engine.wait_for_key(new_key, ("iam", "GetUser"), ("sts", "GetCallerIdentity"))
 
     async def has_new_key(self, change: KeyRotation) -> bool:
-        """Look for the key among the user's access keys."""
+        """Return whether the new key is among the user's access keys."""
         return change.access_key in await self._list_access_keys(change.user)
 
     def configure_new_key(self, tx: Transaction, change: KeyRotation) -> None:
@@ -138,7 +138,7 @@ class AccessKeyRotation(RootRotation[KeyRotation]):
             records.put(tx, "", before, after)
 
     async def delete_key(self, change: KeyRotation, key: RootKey) -> None:
-        """Delete a key with the new one, because an operator's key may belong to another user."""
+        """Delete a key. The new key signs the call, because the configured key may now belong to another user."""
         new_key = AWSKeys(change.access_key, change.secret_key)
         key_id = change.old_access_key if key is RootKey.OLD else change.access_key
         try:

@@ -127,8 +127,8 @@ def quote_segment(text: str) -> str:
 
 def quote_resource_id(resource_id: str) -> str:
     """Escape a Resource Manager ID or scope as a URL path. Raises BadRequest."""
-    segments = resource_id.strip("/")
-    return "".join(f"/{quote_segment(segment)}" for segment in segments.split("/")) if segments else ""
+    path = resource_id.strip("/")
+    return "".join(f"/{quote_segment(segment)}" for segment in path.split("/")) if path else ""
 
 
 def quote_odata(text: str) -> str:
@@ -232,5 +232,5 @@ class AzureClient:
         try:
             return AccessToken(*await asyncio.to_thread(fetch_host_token, resource, os.environ, **options))
         except CredentialsUnavailable as error:
-            kind = SystemUnreachable if isinstance(error, AzureIdentityUnreachable) else SystemRejected
-            raise kind(f"client_secret is not set, and the node's own Azure identity failed: {error}") from None
+            error_type = SystemUnreachable if isinstance(error, AzureIdentityUnreachable) else SystemRejected
+            raise error_type(f"client_secret is not set, and the node's own Azure identity failed: {error}") from None

@@ -57,7 +57,7 @@ CONFIG_RESPONSE: Final[Mapping[str, Field]] = {
 class RotatedSecret(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The key ID and the expiry of a client secret that a rotation created. Times are in Unix seconds.
 
-    A new secret reaches Azure's login servers one by one, so `previous_secret` is a fallback until `fallback_until`.
+    A new secret propagates slowly to Azure's login servers, so `previous_secret` is a fallback until `fallback_until`.
     """
 
     key_id: str
@@ -99,8 +99,8 @@ Config = TypeVar("Config", bound=AzureConfig)
 def _apply_fields(before: Config, request: Request, now: float) -> Config:
     """Return the configuration with the request's fields applied. Raises BadRequest."""
     config = apply_request_fields(before, request, schedule=update_root_schedule(before.schedule, request, now))
-    config = replace(config, client_secret=config.client_secret.strip())  # as read from a file
-    AzureCredentials(find_environment(config.environment), config.tenant_id)  # validates both
+    config = replace(config, client_secret=config.client_secret.strip())  # a file may add a trailing newline
+    AzureCredentials(find_environment(config.environment), config.tenant_id)  # validates environment and tenant
     if config.schedule.is_enabled and not config.client_secret:
         raise BadRequest("scheduled root rotation needs client_secret: the node's own identity cannot be rotated")
     interval = config.schedule.compute_longest_interval(now)
@@ -163,8 +163,8 @@ class AzureEngine(Engine, Generic[Config]):
     def get_setting(self, config: Config | None, name: str) -> str:
         """Return a setting from the configuration or from its environment variable."""
         configured = "" if config is None else str(getattr(config, name))
-        variable = os.environ.get(self.variables[name], "") if self.system.namespace.is_root else ""
-        return (variable or configured) if self.prefers_variables else (configured or variable)
+        environment_value = os.environ.get(self.variables[name], "") if self.system.namespace.is_root else ""
+        return (environment_value or configured) if self.prefers_variables else (configured or environment_value)
 
     def require_setting(self, config: Config | None, name: str) -> str:
         """Return a setting, or raise BadRequest if it is empty."""

@@ -43,7 +43,7 @@ async def add_password(client: AzureClient, object_id: str, name: str, expires_a
 async def retry_addition(
     client: AzureClient, add: Callable[[], Awaitable[NewPassword]], *, is_pending: Callable[[CloudError], bool]
 ) -> NewPassword:
-    """Repeat a call of `add_password` while it is pending, and after server errors."""
+    """Retry a call of `add_password` after server errors, and after errors for which `is_pending` is true."""
     deadline = client.rest.compute_deadline()
 
     async def attempt(is_repeated: bool) -> NewPassword:

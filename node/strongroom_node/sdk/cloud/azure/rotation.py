@@ -116,7 +116,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
 
     async def is_new_key_accepted(self, change: SecretRotation) -> bool:
         """Request a token with the new secret."""
-        client = self._connect(change, change.secret)
+        client = self._create_client(change, change.secret)
         try:
             await client.get_tokens(client.credentials.environment.graph).get()
         except SystemRejected:
@@ -147,7 +147,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
             await self._remove_passwords(self._engine.get_client(), change, key)
             return
         try:  # the mount uses another application now, which may have no access to this one
-            await self._remove_passwords(self._connect(change, change.secret or change.old_secret), change, key)
+            await self._remove_passwords(self._create_client(change, change.secret or change.old_secret), change, key)
         except SystemRejected as error:
             _log.warning(
                 "cannot remove the client secret of the previously configured application",
@@ -168,7 +168,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         await self.system.require_active()
         return await azure_passwords.add_password(client, change.object_id, change.name, change.expires_at)
 
-    def _connect(self, change: SecretRotation, secret: str) -> AzureClient:
+    def _create_client(self, change: SecretRotation, secret: str) -> AzureClient:
         credentials = AzureCredentials(find_environment(change.environment), change.tenant_id, change.client_id, secret)
         return AzureClient(credentials, self._engine.rest)
 

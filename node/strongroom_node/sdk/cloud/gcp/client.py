@@ -35,10 +35,10 @@ TOKEN_URL: Final = "https://oauth2.googleapis.com/token"
 _TOKEN_URLS: Final = frozenset(
     {TOKEN_URL, "https://accounts.google.com/o/oauth2/token", "https://www.googleapis.com/oauth2/v4/token"}
 )
-"""Older key files name earlier addresses of the same service."""
+"""Older key files contain legacy URLs of the token endpoint."""
 
 ASSERTION_TTL_SECONDS: Final = 3600
-"""The longest that Google accepts."""
+"""The longest lifetime of a JWT assertion that Google accepts."""
 KEY_FILE_CHARACTERS_MAX: Final = 64 << 10
 """A key file has about 2,400 characters."""
 PRIVATE_KEY_CHARACTERS_MAX: Final = 4096
@@ -154,7 +154,7 @@ def _load_rsa_key(pem: str) -> rsa.RSAPrivateKey:
 def sign_assertion(
     key: ServiceAccountKey, scopes: Sequence[str], now: float, *, subject: str = "", audience: str = TOKEN_URL
 ) -> str:
-    """Sign the grant for an access token (RFC 7523) with a validated key. Blocks for a few ms.
+    """Sign the JWT assertion for an access token (RFC 7523) with a validated key. Blocks for a few ms.
 
     `subject` is a Workspace user to act as, with domain-wide delegation.
     """
@@ -173,10 +173,14 @@ def parse_error(response: WebResponse) -> ErrorDetails:
         return ErrorDetails(error, str(document.get("error_description", "")))
     if not isinstance(error, dict):
         return ErrorDetails()
-    code, message, items = str(error.get("status", "")), str(error.get("message", "")), error.get("errors")
+    code, message, error_items = str(error.get("status", "")), str(error.get("message", "")), error.get("errors")
     if response.status == 429 and message.startswith(_QUOTA_MESSAGE):
         return ErrorDetails(code, message, ErrorCause.QUOTA)
-    reasons = {str(item.get("reason")) for item in items if isinstance(item, dict)} if isinstance(items, list) else ()
+    reasons = (
+        {str(item.get("reason")) for item in error_items if isinstance(item, dict)}
+        if isinstance(error_items, list)
+        else ()
+    )
     return ErrorDetails(code, message, None if _RATE_LIMIT_REASONS.isdisjoint(reasons) else ErrorCause.RATE_LIMIT)
 
 
@@ -260,7 +264,7 @@ class GCPClient:
         form = {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion}
         operation = "obtain an access token"
         response = await self.rest.call("POST", TOKEN_URL, operation=operation, form=form, is_idempotent=True)
-        if "access_token" not in response and "id_token" in response:  # Google takes an unknown scope for an audience
+        if "access_token" not in response and "id_token" in response:  # Google reads an unknown scope as an audience
             raise CloudError("GCP", operation, 400, "invalid_scope", "the scope is not the URL of an OAuth scope")
         token = convert_response(response, _TokenResponse)
         return AccessToken(token.access_token, token.expires_in)

@@ -75,8 +75,8 @@ def locate_account(email: str, default_project: str = "", api_url: str = IAM) ->
     """Return an account's name, with the project from its email. Default accounts and unique IDs contain none."""
     domain = email.partition("@")[2]
     project = domain.removesuffix(ACCOUNT_DOMAIN)
-    is_named = project != domain and "." not in project  # projects of the form `example.com:name` are rewritten
-    return AccountName(project if is_named else default_project or ANY_PROJECT, email, api_url)
+    has_project = project != domain and "." not in project  # projects of the form `example.com:name` are rewritten
+    return AccountName(project if has_project else default_project or ANY_PROJECT, email, api_url)
 
 
 def is_not_found(error: CloudError) -> bool:
@@ -89,8 +89,8 @@ def may_be_too_new(error: CloudError) -> bool:
 
     Even with the project in the URL, GCP may then claim a missing permission, or reject the account as an argument.
     """
-    is_unknown = "may not exist" in error.reason if error.status == 403 else "does not exist" in error.reason
-    return is_not_found(error) or (error.status in {400, 403} and is_unknown)
+    is_account_unknown = "may not exist" in error.reason if error.status == 403 else "does not exist" in error.reason
+    return is_not_found(error) or (error.status in {400, 403} and is_account_unknown)
 
 
 def is_key_limit(error: CloudError) -> bool:
@@ -142,7 +142,7 @@ async def has_key(gcp: GCPClient, account: AccountName, key_id: str) -> bool:
 
 
 async def delete_key(gcp: GCPClient, account: AccountName, key_id: str, *, tokens: TokenCache | None = None) -> bool:
-    """Delete a key, and return whether GCP found it. `tokens` replaces the client's. Raises CloudError."""
+    """Delete a key, and return whether GCP found it. `tokens` overrides the client's cache. Raises CloudError."""
     url, operation = account.build_url("keys", key_id), f"delete a key of {account.email}"
     try:
         await gcp.rest.call("DELETE", url, operation=operation, tokens=tokens or gcp.tokens)
@@ -156,8 +156,8 @@ async def delete_key(gcp: GCPClient, account: AccountName, key_id: str, *, token
 async def _is_key_missing(gcp: GCPClient, account: AccountName, key_id: str, error: CloudError) -> bool:
     """Return whether a call failed because the key or its account does not exist.
 
-    GCP may report that as 403, like a missing permission. Trusting the status would end the lease of a valid key, so
-    the account and its list of keys decide.
+    GCP may report that as 403, like a missing permission. Trusting the status could delete the lease of a valid key, so
+    a 403 is confirmed by reading the account and listing its keys.
     """
     if error.status != 403:
         return is_not_found(error)

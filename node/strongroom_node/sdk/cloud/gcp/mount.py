@@ -73,7 +73,7 @@ class GCPKeyChange(msgspec.Struct, frozen=True, kw_only=True):
     old_key_digest: str
     """Proves that the old key is still configured. Its ID does not, because any key file can claim that."""
     iam_url: str
-    """The endpoint that created the key. One that is configured with other credentials must not get its tokens."""
+    """The endpoint that created the key. An endpoint configured with other credentials must not get its tokens."""
 
 
 def _compute_digest(key: ServiceAccountKey) -> str:
@@ -120,16 +120,16 @@ class GCPMount(Engine):
 
         A key file without a usable key is stored with a warning, unless it would replace a usable one.
         """
-        text, problem = request.get("credentials", ""), ""
+        key_file, key_error = request.get("credentials", ""), ""
         try:
-            key = await self.system.run_blocking(parse_key_file, text) if text else None
+            key = await self.system.run_blocking(parse_key_file, key_file) if key_file else None
         except BadRequest as error:
-            key, problem = parse_placeholder(text), str(error)
+            key, key_error = parse_placeholder(key_file), str(error)
         with self.view.transaction() as tx:
             stored = self.config_records.get(tx)
             before: Config = stored or default
-            if problem and before.credentials is not None and before.credentials.private_key:
-                raise BadRequest(f"{problem}; the configured key was kept")
+            if key_error and before.credentials is not None and before.credentials.private_key:
+                raise BadRequest(f"{key_error}; the configured key was kept")
             after = msgspec.structs.replace(
                 update(before),
                 credentials=key if request.has("credentials") else before.credentials,
@@ -141,7 +141,7 @@ class GCPMount(Engine):
             schedule_root_rotation(self.system, tx, before.schedule, after.schedule)
         await tx.commit()
         await self.system.retry_removals()
-        return build_empty_response(f"{problem}; calls to GCP fail until they are replaced") if problem else None
+        return build_empty_response(f"{key_error}; calls to GCP fail until they are replaced") if key_error else None
 
     async def close(self) -> None:
         """Close the pooled connections."""
@@ -149,10 +149,10 @@ class GCPMount(Engine):
 
 
 class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
-    """The rotation of the configured key. Keys cannot be named, so one whose response was lost is never deleted."""
+    """The rotation of the configured key. GCP keys have no names, so a key is orphaned if its response is lost."""
 
     cloud = "GCP"
-    overlap_seconds = 600.0  # one accepted login does not show that all of Google's servers know the new key
+    overlap_seconds = 600.0  # one successful login does not prove that the new key has fully propagated
 
     def __init__(self, mount: GCPMount) -> None:
         """Bind the rotation to a mount."""
@@ -174,13 +174,13 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         await self.system.require_active()
         iam_url = self._mount.iam_url
         try:
-            created = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
+            new_key = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
         except CloudError as error:
             hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if gcp_iam.is_key_limit(error) else ""
             raise BadRequest(f"{error}{hint}") from None
         return GCPKeyChange(
             old_key_id=old_key.private_key_id,
-            key=gcp_iam.parse_created_key(created),
+            key=gcp_iam.parse_created_key(new_key),
             old_key_digest=_compute_digest(old_key),
             iam_url=iam_url,
         )
