@@ -83,7 +83,7 @@ async def _look_up_capabilities(components: Components, acl: ACL, path: str) -> 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes
 _PATHS_FIELDS = {
     "paths": StringList("Paths to check.", max_length=_PATHS_LENGTH_MAX),
-    "path": StringList("The same; the older name.", deprecated=True, max_length=_PATHS_LENGTH_MAX),
+    "path": StringList("Deprecated name of `paths`.", deprecated=True, max_length=_PATHS_LENGTH_MAX),
 }
 
 PATHS = allow_in_namespaces(

@@ -29,10 +29,10 @@ CORS_HEADERS = (
 
 async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
     """Return the CORS settings."""
-    stored = engine.components.settings.read("cors")
-    if not stored.get("enabled"):
+    cors_settings = engine.components.settings.read("cors")
+    if not cors_settings.get("enabled"):
         return Response(data={"enabled": False}, flat=True)
-    return Response(data=stored, flat=True)
+    return Response(data=cors_settings, flat=True)
 
 
 async def write_cors(engine: "SystemEngine", request: Request) -> None:
@@ -44,7 +44,7 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
         raise BadRequest("to allow all origins the '*' must be the only value for allowed_origins")
     if "*" in origins and request.get("allow_credentials"):
         raise BadRequest("allow_credentials needs allowed_origins that are named: with '*' every page could use them")
-    stored = {
+    cors_settings = {
         "enabled": True,
         "allowed_origins": origins,
         "allowed_headers": [
@@ -53,7 +53,7 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
         ],
         "allow_credentials": bool(request.get("allow_credentials", False)),
     }
-    await engine.components.settings.write("cors", stored)
+    await engine.components.settings.write("cors", cors_settings)
 
 
 async def delete_cors(engine: "SystemEngine", _request: Request) -> None:
@@ -68,8 +68,11 @@ async def list_ui_headers(engine: "SystemEngine", _request: Request) -> Response
 
 async def read_ui_header(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a custom UI header."""
-    stored = engine.components.settings.read("ui-headers")
-    values = next((v for name, v in stored.items() if name.lower() == request.get("header").lower()), None)
+    headers = engine.components.settings.read("ui-headers")
+    values = next(
+        (header_values for name, header_values in headers.items() if name.lower() == request.get("header").lower()),
+        None,
+    )
     if values is None:
         return None
     return Response(data={"values": values} if request.get("multivalue") else {"value": values[0]})
@@ -140,16 +143,16 @@ PATHS = (
     Path(
         "config/cors",
         fields={
-            "enable": Bool("Switch CORS on."),
+            "enable": Bool("Enable CORS."),
             "allowed_origins": StringList("Allowed origins, or `*`."),
-            "allowed_headers": StringList("Further headers that may be sent."),
+            "allowed_headers": StringList("Additional request headers to allow."),
             "allow_credentials": Bool("Let browsers send credentials."),
         },
         read=read_cors,
         update=write_cors,
         delete=delete_cors,
         sudo=True,
-        help="Cross-origin requests of browsers.",
+        help="Configure CORS.",
     ),
     Path("config/ui/headers", list=list_ui_headers, sudo=True, help="List the custom UI headers."),
     Path(
@@ -193,6 +196,6 @@ PATHS = (
         update=reload_subsystem,
         sudo=True,
         where=Where.OWN,
-        help="Read a subsystem's configuration again.",
+        help="Reload a subsystem's configuration.",
     ),
 )

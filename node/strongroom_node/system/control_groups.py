@@ -61,7 +61,7 @@ class _Reviewer:
     def describe(self, pending: PendingRequest) -> dict[str, Any]:
         """Format a request without its data."""
         approvers = self._approvals.approvers
-        counted = [approvers.list_counted(pending, factor) for factor in pending.factors]
+        approvers_by_factor = [approvers.list_counted(pending, factor) for factor in pending.factors]
         is_approved = approvers.is_approved(pending, pending.factors)
         denial = pending.denial
         return {
@@ -82,7 +82,7 @@ class _Reviewer:
             "authorizations": [
                 _describe_participant(approver)
                 for approver in pending.authorizations
-                if any(approver in factor_approvers for factor_approvers in counted)
+                if any(approver in factor_approvers for factor_approvers in approvers_by_factor)
             ],
             "factors": [
                 {
@@ -92,7 +92,7 @@ class _Reviewer:
                     "approvals": factor.approvals,
                     "approved_by": len(factor_approvers),
                 }
-                for factor, factor_approvers in zip(pending.factors, counted, strict=True)
+                for factor, factor_approvers in zip(pending.factors, approvers_by_factor, strict=True)
             ],
             "denial": None if denial is None else {**_describe_participant(denial), "reason": denial.reason},
             "is_requester": self.is_requester(pending),
@@ -112,7 +112,7 @@ async def _load_acl(components: Components, request: Request) -> ACL:
 
 
 async def _admit_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:
-    """Admit any token without a `deny`. A condition on `*` must not keep anyone from finding or stopping a request."""
+    """Admit any token without a `deny`. A condition on `*` must not prevent listing or denying requests."""
     acl = await authorize_self_service(components, request, ignores_conditions=True)
     return _Reviewer(components, request, acl, reason)
 
@@ -158,7 +158,7 @@ async def list_pending(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def authorize_request(engine: "SystemEngine", request: Request) -> Response:
-    """Record the caller's approval. As in OpenBao, that of a caller outside the groups is ignored."""
+    """Record the caller's approval. As in OpenBao, it is ignored if the caller is in no approver group."""
     components, store = engine.components, engine.components.approvals.store
     reviewer = _Reviewer(components, request, await _load_acl(components, request))
     caller, approvers, warnings = reviewer.participant, components.approvals.approvers, []
@@ -184,7 +184,7 @@ async def authorize_request(engine: "SystemEngine", request: Request) -> Respons
 
 
 async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> None:
-    """Deny a request for good if the caller may approve it, or delete it if the caller has sent it."""
+    """Deny a request permanently if the caller may approve it, or delete it if the caller has sent it."""
     components, store = engine.components, engine.components.approvals.store
     reason = request.get("reason", "")
     require_printable_reason(reason)
@@ -209,7 +209,7 @@ async def read_config(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> None:
-    """Set the longest time for which a new request waits."""
+    """Set the maximum TTL of new pending requests."""
     if request.has("max_ttl"):
         await engine.components.approvals.store.write_config(ControlGroupConfig(request.get("max_ttl", 0.0)))
 

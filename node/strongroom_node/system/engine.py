@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class SharedSystemState:
-    """What the `sys/` engines of all namespaces share, so that its limits apply per process."""
+    """The state that the `sys/` engines of all namespaces share, so that its limits apply per process."""
 
     def __init__(self, barrier: Barrier) -> None:
         self.scans = ScanScheduler()

@@ -29,7 +29,7 @@ KEYS_MAX: Final = 1000
 GRANTS_MAX: Final = 256
 """Per key. They are stored in its record."""
 
-_FORMAT: Final = 4
+_STORAGE_FORMAT_MIN: Final = 4
 _SERVER_FIELDS: Final = ("address", "endpoint", "tls_skip_verify", "tls_ca_cert_bytes", "tls_server_name")
 """The fields that decide which server receives the credentials."""
 _REDACTED: Final = "(redacted)"
@@ -91,7 +91,7 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response:
 async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Create, replace or patch a configuration."""
     view, name = _get_view(engine), _get_config_name(request)
-    if not view.is_format_readable(_FORMAT):
+    if not view.is_format_readable(_STORAGE_FORMAT_MIN):
         raise BadRequest(
             "external keys need storage format 4, which not all nodes of this cluster support yet: upgrade them first"
         )
@@ -105,7 +105,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     config = ProviderConfig(plugin=plugin, values=values)
     if before is not None:
         await _require_credentials_for_new_address(before, config, request)
-    await _check_config(engine, config, logs_in=request.get("verify"))
+    await _check_config(engine, config, verifies_login=request.get("verify"))
     with view.transaction() as tx:
         stored = CONFIGS.get(tx, name)
         if before is not None and stored != before:
@@ -127,12 +127,12 @@ async def _require_credentials_for_new_address(before: ProviderConfig, after: Pr
             )
 
 
-async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, logs_in: bool) -> None:
+async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, verifies_login: bool) -> None:
     client = await engine.components.external_keys.create_client(config, engine.system)
     from strongroom_node.external_keys.backend import check_login  # noqa: PLC0415 -- loaded by now
 
     try:
-        if logs_in:
+        if verifies_login:
             with _reject_if_unverified():
                 await check_login(client)
     finally:
@@ -194,10 +194,10 @@ async def list_grants(engine: "SystemEngine", request: Request) -> Response | No
     """List the paths of the mounts that have a grant, and warn about those that have moved or are gone."""
     grants = _require_key(_get_view(engine), request).grants
     mounts = engine.components.mounts.all()
-    stale = [path for path, uuid in sorted(grants.items()) if path not in mounts or mounts[path].uuid != uuid]
-    if not stale:
+    stale_paths = [path for path, uuid in sorted(grants.items()) if path not in mounts or mounts[path].uuid != uuid]
+    if not stale_paths:
         return listing(sorted(grants))
-    warning = f"these grants have no effect, because their mounts were moved or disabled: {', '.join(stale)}"
+    warning = f"these grants have no effect, because their mounts were moved or disabled: {', '.join(stale_paths)}"
     return Response(data={"keys": sorted(grants)}, warnings=[warning])
 
 

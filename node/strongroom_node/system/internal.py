@@ -26,8 +26,8 @@ COUNT_PAGE_SIZE = 1000
 async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     """List the mounts that are publicly visible or on which the token has any capability."""
     components = engine.components
-    secret: dict[str, Any] = {}
-    auth: dict[str, Any] = {}
+    secret_mounts: dict[str, Any] = {}
+    auth_mounts: dict[str, Any] = {}
     acl = (
         await components.acl_resolver.load_acl(request.auth, request.identity_policies)
         if request.auth is not None
@@ -36,24 +36,24 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     mounts = components.mounts.all()
     async for path in pace(sorted(mounts)):
         mount = mounts[path]
-        public = mount.config.listing_visibility == "unauth"
+        is_public = mount.config.listing_visibility == "unauth"
         if acl is None:
-            if not public:
+            if not is_public:
                 continue
             description: dict[str, Any] = {
                 "type": mount.type,
                 "description": mount.description,
                 "options": mount.options,
             }
-        elif public or acl.has_mount_access(path):
+        elif is_public or acl.has_mount_access(path):
             description = describe_mount(components, mount)
         else:
             continue
         if mount.is_auth:
-            auth[path.removeprefix("auth/")] = encode_if_many(description, len(mounts))
+            auth_mounts[path.removeprefix("auth/")] = encode_if_many(description, len(mounts))
         else:
-            secret[path] = encode_if_many(description, len(mounts))
-    return Response(data={"auth": auth, "secret": secret})
+            secret_mounts[path] = encode_if_many(description, len(mounts))
+    return Response(data={"auth": auth_mounts, "secret": secret_mounts})
 
 
 async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
@@ -106,10 +106,13 @@ async def count_entities(engine: "SystemEngine", _request: Request) -> Response:
 
 async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
     """Return the OpenAPI document for the mounts that are visible to the token."""
-    generic = bool(request.get("generic_mount_paths"))
-    visible_paths, selected = await list_visible_mounts(engine.components, request), request.get("mount", "").strip("/")
-    paths = tuple(path for path in visible_paths if not selected or path == f"{selected}/")
-    document = await engine.documents.load(engine.components, paths, generic_mount_paths=generic)
+    is_generic = bool(request.get("generic_mount_paths"))
+    visible_paths, selected_mount = (
+        await list_visible_mounts(engine.components, request),
+        request.get("mount", "").strip("/"),
+    )
+    paths = tuple(path for path in visible_paths if not selected_mount or path == f"{selected_mount}/")
+    document = await engine.documents.load(engine.components, paths, generic_mount_paths=is_generic)
     return Response(raw=EncodedResponse(200, document))
 
 
@@ -128,7 +131,7 @@ PATHS = allow_in_namespaces(
         "internal/ui/resultant-acl",
         read=read_resultant_acl,
         describes_caller=True,
-        help="Show the rules a token's policies come to.",
+        help="Show the effective ACL of the calling token.",
     ),
     Path("internal/counters/tokens", read=count_tokens, help="Count the service tokens."),
     Path("internal/counters/entities", read=count_entities, help="Count the entities."),

@@ -184,7 +184,7 @@ def _parse_prefix(request: Request) -> str:
 
 
 _LEASE: Final[dict[str, Field]] = {"lease_id": Text("The lease."), "url_lease_id": Text("The lease, in the URL.")}
-_SYNC: Final[dict[str, Field]] = {"sync": Bool("Whether to wait until it is done.", default=True)}
+_SYNC: Final[dict[str, Field]] = {"sync": Bool("Whether to wait until the revocation is complete.", default=True)}
 _RENEW: Final[dict[str, Field]] = {**_LEASE, "increment": Duration("Requested TTL in seconds, counted from now.")}
 _REVOKE: Final[dict[str, Field]] = {**_LEASE, **_SYNC}
 _PREFIX: Final[dict[str, Field]] = {"prefix": Text("Prefix of the lease IDs."), **_SYNC}
@@ -195,7 +195,7 @@ _LIST: Final[dict[str, Field]] = {
 _IRREVOCABLE_FIELDS: Final[dict[str, Field]] = {
     "type": Text("irrevocable", query=True),
     "include_child_namespaces": Bool("Include child namespaces.", query=True),
-    "limit": Text("At most so many; none for all.", query=True),
+    "limit": Text("Maximum number of leases to list, or `none` for no limit.", query=True),
 }
 
 PATHS: Final = allow_in_namespaces(
@@ -251,9 +251,9 @@ PATHS: Final = allow_in_namespaces(
         update=revoke_force,
         sudo=True,
         frees_storage=True,
-        help="Drop by prefix.",
+        help="Revoke by prefix, and ignore errors of the engines.",
     ),
-    Path("leases/tidy", update=tidy_leases, help="Clean up after errors of the past."),
+    Path("leases/tidy", update=tidy_leases, help="Tidy the leases in the background."),
     Path("renew", fields=_RENEW, update=renew_lease, namespace_from=NamespaceFrom.LEASE, help="Renew a lease."),
     Path(
         "renew/{url_lease_id+}",
@@ -294,6 +294,6 @@ PATHS: Final = allow_in_namespaces(
         update=revoke_force,
         sudo=True,
         frees_storage=True,
-        help="Drop by prefix.",
+        help="Revoke by prefix, and ignore errors of the engines.",
     ),
 )

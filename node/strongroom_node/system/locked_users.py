@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
     """List the locked users of this namespace and its descendants, by mount accessor."""
     components = engine.components
-    namespace_records = (
+    locked_namespaces = (
         components.descendants.find_within(namespace_id) for namespace_id in components.lockout.list_namespace_ids()
     )
-    namespaces = sorted({components.namespace, *filter(None, namespace_records)}, key=lambda namespace: namespace.path)
+    namespaces = sorted({components.namespace, *filter(None, locked_namespaces)}, key=lambda namespace: namespace.path)
     descriptions = [
         _describe_namespace(components, namespace, request.get("mount_accessor", "")) for namespace in namespaces
     ]

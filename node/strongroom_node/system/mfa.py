@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 _TEXT_CHARACTERS_MAX: Final = 8192
 
 
-class _Payload(Map):
+class _MFAPayload(Map):
     """A map from an unauthenticated client. Its string form is limited, as entries are counted only after decoding."""
 
     __slots__ = ()
 
     def coerce(self, value: Any) -> Any:
-        """Convert the value to a dict. Raises FieldInvalid if it is too long a string."""
+        """Convert the value to a dict. Raises FieldInvalid if it is a string over the limit."""
         if isinstance(value, str) and len(value) > _TEXT_CHARACTERS_MAX:
             raise FieldInvalid(f"the text is longer than {_TEXT_CHARACTERS_MAX} characters")
         return Map.coerce(self, value)
@@ -41,8 +41,9 @@ PATHS = allow_in_namespaces(
         "mfa/validate",
         fields={
             "mfa_request_id": Text("MFA request ID from the login response.", required=True),
-            "mfa_payload": _Payload(
-                "By id or name of an MFA method, a list with the passcode; empty without one.", required=True
+            "mfa_payload": _MFAPayload(
+                "Maps an MFA method's ID or name to a list with its passcode, or an empty list if it needs none.",
+                required=True,
             ),
         },
         update=validate_mfa,

@@ -20,10 +20,10 @@ async def stream_log(engine: "SystemEngine", request: Request) -> Response:
     level = parse_level(request.get("log_level") or "info")
     if level is None:
         raise BadRequest(f"unknown log_level; one of {', '.join(LEVELS)}")
-    style = (request.get("log_format") or "standard").lower()
-    if style not in FORMATS:
+    log_format = (request.get("log_format") or "standard").lower()
+    if log_format not in FORMATS:
         raise BadRequest(f"unknown log_format; one of {', '.join(FORMATS)}")
-    return Response(stream=Stream(engine.core.host.follow_log(level, style), "text/plain; charset=utf-8"))
+    return Response(stream=Stream(engine.core.host.follow_log(level, log_format), "text/plain; charset=utf-8"))
 
 
 PATHS = (

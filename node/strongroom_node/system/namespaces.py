@@ -42,7 +42,7 @@ def _describe_namespace(engine: "SystemEngine", record: NamespaceRecord) -> dict
 
 
 def _parse_name(request: Request) -> str:
-    """Return the name of the child that a request concerns. Raises BadRequest for the path of a deeper namespace."""
+    """Return the name of the request's child namespace. Raises BadRequest for the path of a deeper namespace."""
     name: str = request.get("path")
     if "/" in name or not name:
         validate_name(name)

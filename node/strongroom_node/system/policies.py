@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _NAMES_CHECKED_MAX: Final = 100
 """Bounds the lookups and warnings for a generated policy."""
 
-_KERNEL_ONLY = "passwords always come from the kernel's generator."
+_ENTROPY_SOURCE_NOTE = "passwords always come from the kernel's generator."
 
 
 async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
@@ -52,13 +52,15 @@ async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Respon
     return None if policy is None else Response(data={"name": policy.name, "rules": policy.text}, flat=True)
 
 
-def _warn_of_unknown_names(identity: IdentityStore, policy: Policy) -> list[str]:
+def _list_unknown_name_warnings(identity: IdentityStore, policy: Policy) -> list[str]:
     """Warn of MFA methods and approver groups that do not exist, because no request can meet such a condition."""
     methods = dict.fromkeys(name for rule in policy.rules for name in rule.mfa_methods)
     factors = (factor for rule in policy.rules if rule.control_group for factor in rule.control_group.factors)
     groups = dict.fromkeys(name for factor in factors for name in factor.group_names)
-    known = {name for method in identity.mfa.list_methods() for name in (method.id, method.name)} if methods else ()
-    warnings = [f'mfa_methods: no MFA method is named "{name}" yet' for name in methods if name not in known]
+    existing_methods = (
+        {name for method in identity.mfa.list_methods() for name in (method.id, method.name)} if methods else ()
+    )
+    warnings = [f'mfa_methods: no MFA method is named "{name}" yet' for name in methods if name not in existing_methods]
     return warnings[:_NAMES_CHECKED_MAX] + [
         f'control_group: no identity group is named "{name}" yet'
         for name in islice(groups, _NAMES_CHECKED_MAX)
@@ -75,7 +77,7 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
         response.warn("'rules' is deprecated, please use 'policy' instead")
     name: str = request.get("name")
     policy = await engine.components.policies.write(name, text)
-    response.warnings += [*policy.warnings, *_warn_of_unknown_names(engine.components.identity, policy)]
+    response.warnings += [*policy.warnings, *_list_unknown_name_warnings(engine.components.identity, policy)]
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
     return response if response.warnings else None
@@ -104,7 +106,11 @@ async def write_password_policy(engine: "SystemEngine", request: Request) -> Res
     """Validate a password policy, then create or replace it."""
     source = request.get("entropy_source", "")
     await engine.components.policies.write_password_policy(request.get("name"), request.get("policy", ""), source)
-    return None if source in {"", "platform"} else Response(warnings=[f"entropy_source has no effect: {_KERNEL_ONLY}"])
+    return (
+        None
+        if source in {"", "platform"}
+        else Response(warnings=[f"entropy_source has no effect: {_ENTROPY_SOURCE_NOTE}"])
+    )
 
 
 async def delete_password_policy(engine: "SystemEngine", request: Request) -> None:
@@ -159,7 +165,7 @@ PATHS = allow_in_namespaces(
         fields={
             **_NAME,
             "policy": Text("The password policy, in HCL.", syntax="hcl"),
-            "entropy_source": Text(f"Stored, but without effect: {_KERNEL_ONLY}", max_length=64),
+            "entropy_source": Text(f"Stored, but without effect: {_ENTROPY_SOURCE_NOTE}", max_length=64),
         },
         read=read_password_policy,
         update=write_password_policy,

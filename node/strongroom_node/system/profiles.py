@@ -22,7 +22,7 @@ PROFILE_SECONDS_DEFAULT: Final = 30
 PROFILE_SECONDS_MAX: Final = 60
 """Below the request timeout of 90 seconds."""
 
-_sampling = asyncio.Lock()
+_cpu_profile_lock = asyncio.Lock()
 """Held during CPU profiling, because concurrent profilers would measure each other."""
 
 
@@ -42,10 +42,10 @@ async def _profile_cpu(request: Request) -> Profile:
     seconds = request.get("seconds") or PROFILE_SECONDS_DEFAULT
     if not 1 <= seconds <= PROFILE_SECONDS_MAX:
         raise BadRequest(f"seconds must be from 1 to {PROFILE_SECONDS_MAX}")
-    if _sampling.locked():
+    if _cpu_profile_lock.locked():
         raise Unavailable("another profile is in progress; retry when it has finished")
     stop_event = threading.Event()
-    async with _sampling:
+    async with _cpu_profile_lock:
         try:
             return await asyncio.to_thread(profilers.profile_cpu, seconds, stop_event)
         finally:

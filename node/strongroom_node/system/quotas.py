@@ -64,10 +64,10 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         block_interval=request.get("block_interval", 0.0),
         inheritable=request.get("inheritable", not path),
     )
-    if (other := engine.components.quotas.find_duplicate(rule)) is not None:
-        raise BadRequest(f'quota rule with similar properties exists under the name "{other.name}"')
-    existing = engine.components.quotas.list_names()
-    if rule.name not in existing and len(existing) >= QUOTAS_MAX:
+    if (duplicate := engine.components.quotas.find_duplicate(rule)) is not None:
+        raise BadRequest(f'quota rule with similar properties exists under the name "{duplicate.name}"')
+    existing_names = engine.components.quotas.list_names()
+    if rule.name not in existing_names and len(existing_names) >= QUOTAS_MAX:
         raise BadRequest(f"the limit of {QUOTAS_MAX} rate limit quotas has been reached")
     await engine.components.quotas.put(rule)
 
@@ -114,8 +114,11 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     await engine.components.quotas.configure(apply_request_fields(engine.components.quotas.get_config(), request))
 
 
-_BY_ADDRESS = "requests are counted by client address; other groupings are a feature of Vault Enterprise."
-_GROUPING_FIELDS = {"group_by": Unsupported(_BY_ADDRESS, default="ip"), "secondary_rate": Unsupported(_BY_ADDRESS)}
+_GROUPING_UNSUPPORTED = "requests are counted by client address; other groupings are a feature of Vault Enterprise."
+_GROUPING_FIELDS = {
+    "group_by": Unsupported(_GROUPING_UNSUPPORTED, default="ip"),
+    "secondary_rate": Unsupported(_GROUPING_UNSUPPORTED),
+}
 
 PATHS = (
     Path(

@@ -12,7 +12,7 @@ from strongroom_node.sdk.response import Response, listing
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-PROTECTED = (
+PROTECTED_PREFIXES = (
     "core/keyring",
     "core/seal-config",
     "core/recovery-config",
@@ -36,7 +36,7 @@ def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
     if not engine.components.config.raw_endpoint:
         raise UnsupportedPath
     path: str = request.get("path", "")
-    if any(path.startswith(protected) or f"{path}/" == protected for protected in PROTECTED):
+    if any(path.startswith(protected) or f"{path}/" == protected for protected in PROTECTED_PREFIXES):
         raise BadRequest(f'cannot access "{path}"')
     return path
 
@@ -87,7 +87,7 @@ async def list_keys(engine: "SystemEngine", request: Request) -> Response | None
 
 
 _QUERY = {
-    "encoding": Text("base64 for values that are no text.", query=True),
+    "encoding": Text("base64 for binary values.", query=True),
     "after": Text("List only keys after this one.", query=True),
 }
 _FIELDS = {

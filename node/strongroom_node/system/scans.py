@@ -9,7 +9,7 @@ from typing import Final
 SLICE_SECONDS: Final = 0.002
 
 SAVED_ENTRIES_MAX: Final = 250_000
-"""Entries of the one saved index of a process: about 50 MB, and three times as much with the longest names."""
+"""Maximum entries of the single index that a process caches: about 50 MB, or 150 MB with the longest names."""
 
 
 class ScanScheduler:
@@ -18,16 +18,16 @@ class ScanScheduler:
     def __init__(self) -> None:
         """Start with no scan in progress."""
         self._lock = asyncio.Lock()
-        self._saved: dict[str, dict[str, str]] = {}
+        self._indexes_by_cursor: dict[str, dict[str, str]] = {}
 
     def save_index(self, cursor: str, index: dict[str, str]) -> None:
-        """Keep what a scan has found for the request with its next cursor. This evicts that of any other scan."""
+        """Cache a scan's index for the request that continues at `cursor`. This evicts the index of any other scan."""
         is_small = len(index) <= SAVED_ENTRIES_MAX
-        self._saved = {cursor: index} if is_small else {}
+        self._indexes_by_cursor = {cursor: index} if is_small else {}
 
     def take_index(self, cursor: str) -> dict[str, str] | None:
-        """Remove and return what was saved for a cursor. After None, the caller must scan again."""
-        return self._saved.pop(cursor, None)
+        """Remove and return the cached index of a cursor. If there is none, the caller must scan again."""
+        return self._indexes_by_cursor.pop(cursor, None)
 
     @asynccontextmanager
     async def run_slice(self, idle_factor: float = 0.0) -> AsyncIterator[None]:

@@ -119,7 +119,7 @@ PATHS = (
     ),
     Path(
         "metrics",
-        fields={"format": Text("prometheus, or nothing for JSON.", query=True)},
+        fields={"format": Text("prometheus, or empty for JSON.", query=True)},
         read=read_metrics,
         where=Where.OWN,
         on_secondary=OnSecondary.LOCAL | OnSecondary.STALE_TOKENS,
@@ -144,6 +144,6 @@ PATHS = (
         read=read_host_info,
         where=Where.OWN,
         on_secondary=OnSecondary.LOCAL,
-        help="Describe the machine of this node.",
+        help="Describe the host of this node.",
     ),
 )

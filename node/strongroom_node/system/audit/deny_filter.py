@@ -25,8 +25,8 @@ _EMBEDDING_PREFIXES: Final = (
     *(f"sys/leases/{action}/" for action in ("lookup", "renew", "revoke", "revoke-prefix", "revoke-force")),
     *(f"sys/{action}/" for action in ("renew", "revoke", "revoke-prefix", "revoke-force")),
 )
-"""Prefixes that another path follows. Every `kv` command sends the name of its secret to the first."""
-_FOLDER_TOOLS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
+"""Prefixes that are followed by another API path. Every `kv` command sends its secret's path to the first one."""
+_KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
 """Paths whose errors name secrets."""
 
 
@@ -45,35 +45,47 @@ class AuditFilter:
         self._is_root = (await load_caller(self._engine.components, self._request)).acl.is_root
         if self._is_root:
             return self._patterns
-        probes = {pattern: pattern[:-1] + ANY_NAME if pattern.endswith("*") else pattern for pattern in self._patterns}
-        denied = await self._find_denied(probes.values())
-        self.denied_patterns = [pattern for pattern, probe in probes.items() if probe in denied]
-        allowed = [pattern for pattern, probe in probes.items() if probe not in denied]
-        if not allowed:
+        probe_paths = {
+            pattern: pattern[:-1] + ANY_NAME if pattern.endswith("*") else pattern for pattern in self._patterns
+        }
+        denied_paths = await self._find_denied(probe_paths.values())
+        self.denied_patterns = [pattern for pattern, probe_path in probe_paths.items() if probe_path in denied_paths]
+        allowed_patterns = [pattern for pattern, probe_path in probe_paths.items() if probe_path not in denied_paths]
+        if not allowed_patterns:
             self._request.is_allowed = False
             raise PermissionDenied(f'permission denied: the token has "deny" on {self._patterns[0]}')
         return tuple(
-            dict.fromkeys(get_folder(pattern) + "*" if pattern.endswith("*") else pattern for pattern in allowed)
+            dict.fromkeys(
+                get_folder(pattern) + "*" if pattern.endswith("*") else pattern for pattern in allowed_patterns
+            )
         )
 
     async def select_accesses(self, accesses: list[Access]) -> list[Access]:
         """Return the entries that match the caller's patterns, and count the denied ones whether or not they match."""
-        denied = await self._find_denied({access.path for access in accesses})
-        self.hidden_count = sum(access.path in denied for access in accesses)
-        return [access for access in accesses if access.path not in denied and matches_any(access.path, self._patterns)]
+        denied_paths = await self._find_denied({access.path for access in accesses})
+        self.hidden_count = sum(access.path in denied_paths for access in accesses)
+        return [
+            access
+            for access in accesses
+            if access.path not in denied_paths and matches_any(access.path, self._patterns)
+        ]
 
     def redact_error(self, access: Access) -> str:
         """Return the error of an entry, unless it may name a denied secret."""
-        names_secrets = access.path.removeprefix(access.namespace).rstrip("/") in _FOLDER_TOOLS
-        if access.error and names_secrets and not self._is_root:
+        may_name_secrets = access.path.removeprefix(access.namespace).rstrip("/") in _KV_TOOL_PATHS
+        if access.error and may_name_secrets and not self._is_root:
             return "the error is withheld, because it may name a secret"
         return access.error
 
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:
         """Return the paths that are denied, or that embed a denied path."""
         embedded_paths = {path: self._get_embedded_path(path) async for path in iter_in_slices(self._engine, paths)}
-        denied = await self._check_paths({*embedded_paths, *embedded_paths.values()})
-        return {path for path, embedded_path in embedded_paths.items() if path in denied or embedded_path in denied}
+        denied_paths = await self._check_paths({*embedded_paths, *embedded_paths.values()})
+        return {
+            path
+            for path, embedded_path in embedded_paths.items()
+            if path in denied_paths or embedded_path in denied_paths
+        }
 
     def _get_embedded_path(self, path: str) -> str:
         """Return the path that follows one of _EMBEDDING_PREFIXES, or else the path itself."""
@@ -88,13 +100,13 @@ class AuditFilter:
         async for path in iter_in_slices(engine, paths):
             namespace_id, relative = descendants.locate(path)
             by_namespace.setdefault(namespace_id, {})[path] = relative
-        denied: set[str] = set()
+        denied_paths: set[str] = set()
         for namespace_id, relative_paths in by_namespace.items():
-            denied.update(relative_paths)  # fail closed if the namespace is deleted during the request
+            denied_paths.update(relative_paths)  # fail closed if the namespace is deleted during the request
             with suppress(NotFound), descendants.keep_open(namespace_id) as components:
                 path_filter = PathFilter(components, (await load_caller(components, self._request)).acl)
                 async for path, relative in iter_in_slices(engine, relative_paths.items()):
                     if not path_filter.is_denied(relative):
-                        denied.remove(path)
+                        denied_paths.remove(path)
             await engine.scans.wait_for_turn()
-        return denied
+        return denied_paths

@@ -100,17 +100,21 @@ async def _merge_results(
     engine: "SystemEngine", results: dict[str, SearchResult], audit_filter: AuditFilter
 ) -> dict[str, Any]:
     """Merge the nodes' entries. Nodes that share a file return the same entries, which are reported once."""
-    sources = {access: node_id for node_id, result in reversed(results.items()) for access in result.accesses}
-    ordered = sorted(await audit_filter.select_accesses(list(sources)), key=lambda access: access.time, reverse=True)
+    node_ids_by_access = {
+        access: node_id for node_id, result in reversed(results.items()) for access in result.accesses
+    }
+    accesses = sorted(
+        await audit_filter.select_accesses(list(node_ids_by_access)), key=lambda access: access.time, reverse=True
+    )
     positions = {node_id: result.position for node_id, result in results.items() if result.position}
     entries = [
         {
             **msgspec.structs.asdict(access),
             "error": audit_filter.redact_error(access),
-            "caller": _name_caller(engine, access),
-            "node_id": sources[access],
+            "caller": _describe_caller(engine, access),
+            "node_id": node_ids_by_access[access],
         }
-        async for access in iter_in_slices(engine, ordered)
+        async for access in iter_in_slices(engine, accesses)
     ]
     return {
         "entries": entries,
@@ -124,8 +128,8 @@ async def _merge_results(
     }
 
 
-def _name_caller(engine: "SystemEngine", access: Access) -> str:
-    """Name a caller as `sys/leases/owners` does. A display name starts with its auth mount, with dashes for slashes."""
+def _describe_caller(engine: "SystemEngine", access: Access) -> str:
+    """Describe a caller like `sys/leases/owners`. A display name starts with its auth mount, with `-` for `/`."""
     descendants, name = engine.components.descendants, access.display_name
     mount_paths = [*engine.components.mounts.all()]
     if access.namespace:

@@ -99,7 +99,7 @@ PATHS = (
                 ignores_null=True,
             ),
             "file_prefix": Text("Prefix of the file names.", ignores_null=True),
-            "storage_type": Text("Where snapshots go: local.", ignores_null=True),
+            "storage_type": Text("Type of the snapshot storage: local.", ignores_null=True),
             "local_max_space": ByteSize(
                 "Total size of the schedule's snapshots: bytes, or a size such as 10GB.", ignores_null=True
             ),

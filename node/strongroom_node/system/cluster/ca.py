@@ -18,7 +18,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
     cluster = require_raft_cluster(engine)
     cas = cluster.ca_store.all
-    latest = cas[-1].name
+    latest_name = cas[-1].name
     descriptions = [
         {
             "name": ca.name,
@@ -28,7 +28,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
         for ca in cas
     ]
     pending_members = [
-        name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).issuing_ca != latest
+        name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).issuing_ca != latest_name
     ]
     return Response(data={"authorities": descriptions, "waiting_for": pending_members})
 

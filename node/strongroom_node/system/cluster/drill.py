@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 _KINDS = get_args(DrillKind)
-_MOUNT = {"type": "kv", "description": "temporary mount of a failover drill; removed automatically"}
+_MOUNT_FIELDS = {"type": "kv", "description": "temporary mount of a failover drill; removed automatically"}
 
 
 def _require_drills(engine: "SystemEngine") -> Drills:
@@ -36,7 +36,7 @@ def _require_drills(engine: "SystemEngine") -> Drills:
 
 
 async def read_status(engine: "SystemEngine", _request: Request) -> Response:
-    """Report whether a drill could start now, on which node, and how the latest one went."""
+    """Report whether a drill could start now, on which node, and the result of the latest drill."""
     drills = _require_drills(engine)
     blocker = await drills.find_blocker()
     latest = drills.read_latest()
@@ -64,7 +64,7 @@ async def start_drill(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f'"seconds" must be between {SILENCE_SECONDS_MIN} and {SILENCE_SECONDS_MAX}')
     drills = _require_drills(engine)
     record = await drills.start(
-        kind, seconds, partial(build_mount_entry, engine.components, MOUNT_PATH, _MOUNT, is_auth=False)
+        kind, seconds, partial(build_mount_entry, engine.components, MOUNT_PATH, _MOUNT_FIELDS, is_auth=False)
     )
     return Response(data=_describe_drill(drills, record))
 

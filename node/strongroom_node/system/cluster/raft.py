@@ -102,7 +102,7 @@ async def read_autopilot_config(engine: "SystemEngine", _request: Request) -> Re
 
 async def configure_autopilot(engine: "SystemEngine", request: Request) -> None:
     """Update the autopilot configuration. Omitted fields are unchanged."""
-    changes = {_SETTINGS[name]: request.get(name) for name in _SETTINGS if request.has(name)}
+    changes = {_AUTOPILOT_SETTINGS[name]: request.get(name) for name in _AUTOPILOT_SETTINGS if request.has(name)}
     await require_raft_cluster(engine).autopilot.configure(changes)
 
 
@@ -115,7 +115,7 @@ async def read_autopilot_state(engine: "SystemEngine", _request: Request) -> Res
     return Response(data=state)
 
 
-_SETTINGS = {
+_AUTOPILOT_SETTINGS = {
     "cleanup_dead_servers": "cleanup_dead_servers",
     "dead_server_last_contact_threshold": "dead_server_seconds",
     "last_contact_threshold": "last_contact_seconds_max",
@@ -125,7 +125,7 @@ _SETTINGS = {
 }
 """The names of the autopilot settings, by Vault's field name."""
 
-_SERVER = {"server_id": Text("Id of the node.")}
+_SERVER = {"server_id": Text("ID of the node.")}
 
 PATHS = (
     Path(
@@ -159,7 +159,7 @@ PATHS = (
         fields=_SERVER,
         update=promote_peer,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
-        help="Let a node have a vote again.",
+        help="Make a non-voter eligible to become a voter.",
     ),
     Path(
         "storage/raft/demote",
@@ -175,12 +175,12 @@ PATHS = (
             "dead_server_last_contact_threshold": Duration(
                 "Time without contact after which a member is considered dead."
             ),
-            "disable_upgrade_migration": Bool("Accepted and without effect."),
+            "disable_upgrade_migration": Bool("Accepted, but has no effect."),
             "last_contact_threshold": Duration("Time without contact after which a member is considered unhealthy."),
             "max_trailing_logs": Int(
                 "Maximum number of log entries that a healthy member may lag behind.", ignores_null=True
             ),
-            "min_quorum": Int("Fewer voters than this are never left by a clean-up."),
+            "min_quorum": Int("Minimum number of voters that the cleanup of dead servers leaves."),
             "server_stabilization_time": Duration("How long a new member must be healthy before it becomes a voter."),
         },
         read=read_autopilot_config,
@@ -210,7 +210,7 @@ PATHS = (
             **_SERVER,
             "challenge": Text("The challenge, in base64."),
             "answer": Text("The decrypted challenge, in base64.", secret=True),
-            "cluster_addr": Text("Where other nodes dial the new one: host:port."),
+            "cluster_addr": Text("Cluster address of the joining node, as host:port."),
             "non_voter": Bool("Join as a permanent non-voter."),
             "format": Int("The latest log and message format that the node supports."),
         },

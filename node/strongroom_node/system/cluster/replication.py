@@ -55,17 +55,17 @@ async def enable_primary(engine: "SystemEngine", request: Request) -> None:
 
 
 async def disable_primary(engine: "SystemEngine", _request: Request) -> None:
-    """End replication on a primary."""
+    """Disable replication on a primary."""
     await roles.disable(engine.core.replication.context, "primary")
 
 
 async def demote_primary(engine: "SystemEngine", _request: Request) -> None:
-    """Stop accepting writes, so that a secondary can take over with all of them."""
+    """Stop accepting writes, so that a secondary can be promoted without losing any."""
     await roles.demote(engine.core.replication.context)
 
 
 async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Response:
-    """Issue an activation token, in the place where Vault returns its wrapped one."""
+    """Issue an activation token. It is returned in `wrap_info`, where Vault's clients expect it."""
     ttl: float = request.get("ttl")
     if not 1 <= ttl <= TOKEN_TTL_SECONDS_MAX:
         raise BadRequest("ttl must be between 1 second and 7 days")
@@ -105,12 +105,12 @@ async def promote_secondary(engine: "SystemEngine", request: Request) -> Respons
 
 
 async def disable_secondary(engine: "SystemEngine", _request: Request) -> None:
-    """End replication on a secondary."""
+    """Disable replication on a secondary."""
     await roles.disable(engine.core.replication.context, "secondary")
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
-    """Return this site's settings for the time that it is a secondary."""
+    """Return the settings that apply while this site is a secondary."""
     state = engine.core.replication.store.state
     return Response(data={"serve_reads": state.serves_reads, "max_staleness": int(state.max_staleness_seconds)})
 
@@ -119,11 +119,11 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Update the settings. Omitted fields are unchanged."""
     store = engine.core.replication.store
     state = store.read_latest()
-    seconds = request.get("max_staleness", state.max_staleness_seconds)
-    if seconds < STALENESS_SECONDS_MIN:
+    staleness_seconds = request.get("max_staleness", state.max_staleness_seconds)
+    if staleness_seconds < STALENESS_SECONDS_MIN:
         raise BadRequest(f"max_staleness must be at least {STALENESS_SECONDS_MIN:.0f} seconds")
     serves_reads = request.get("serve_reads", state.serves_reads)
-    await store.write(replace(state, serves_reads=serves_reads, max_staleness_seconds=float(int(seconds))))
+    await store.write(replace(state, serves_reads=serves_reads, max_staleness_seconds=float(int(staleness_seconds))))
 
 
 async def read_lost_writes(engine: "SystemEngine", _request: Request) -> Response:
@@ -189,7 +189,7 @@ async def _parse_access(request: Request, address_field: str) -> PeerAccess:
 
 
 def _load_cas(file: str, directory: str) -> str:
-    """Return the certificates in a file and in a directory, and nothing else of them. Raises BadRequest."""
+    """Return the PEM certificates in a file and a directory, without any other content. Raises BadRequest."""
     if not file and not directory:
         return ""
     try:
@@ -217,19 +217,19 @@ _CLUSTER_ADDRESS: Final[dict[str, Field]] = {"primary_cluster_addr": Ignored("si
 _OPERATION_TOKEN: Final[dict[str, Field]] = {
     OPERATION_TOKEN_FIELD: Text("DR operation token, or a token of the primary, in place of the header.", secret=True)
 }
-_TRUST: Final[dict[str, Field]] = {
+_CA_FIELDS: Final[dict[str, Field]] = {
     "ca_file": Text("PEM file on the active node with the CAs of the other site's listeners."),
     "ca_path": Text("Directory on the active node with such files."),
 }
-_ACTIVATION: Final[dict[str, Field]] = {
+_ACTIVATION_FIELDS: Final[dict[str, Field]] = {
     "token": Text("Activation token from the primary.", required=True, secret=True, max_length=TOKEN_CHARACTERS_MAX),
     "primary_api_addr": Text("Address of the primary, such as its load balancer, in place of its nodes' api_addr."),
-    **_TRUST,
+    **_CA_FIELDS,
 }
 _ID: Final[dict[str, Field]] = {"id": Text("Name of the secondary.", required=True)}
 
 
-_FAILOVER: Final = OnSecondary.LOCAL | OnSecondary.STALE_TOKENS
+_FAILOVER_HANDLING: Final = OnSecondary.LOCAL | OnSecondary.STALE_TOKENS
 
 
 def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[str, Field] | None = None) -> Path:
@@ -240,7 +240,9 @@ def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[st
         update=handler,
         sudo=needs_sudo,
         where=Where.ACTIVE,
-        on_secondary=_FAILOVER if name.startswith("primary/") else _FAILOVER | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_FAILOVER_HANDLING
+        if name.startswith("primary/")
+        else _FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
         help=help_text,
     )
 
@@ -251,7 +253,7 @@ PATHS: Final = (
         read=read_combined_status,
         unauthenticated=True,
         where=Where.OWN,
-        on_secondary=_FAILOVER,
+        on_secondary=_FAILOVER_HANDLING,
         help="Show the status of replication.",
     ),
     Path(
@@ -259,13 +261,13 @@ PATHS: Final = (
         read=read_status,
         unauthenticated=True,
         where=Where.OWN,
-        on_secondary=_FAILOVER,
+        on_secondary=_FAILOVER_HANDLING,
         help="Show the status of disaster recovery replication.",
     ),
     Path(
         "replication/dr/lost",
         read=read_lost_writes,
-        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
         help="List the writes that the last promotion lost.",
     ),
     _declare_action(
@@ -277,7 +279,7 @@ PATHS: Final = (
             **_CLUSTER_ADDRESS,
         },
     ),
-    _declare_action("primary/disable", disable_primary, "End replication on this primary."),
+    _declare_action("primary/disable", disable_primary, "Disable replication on this primary."),
     _declare_action("primary/demote", demote_primary, "Stop accepting writes, so that a secondary can take over."),
     _declare_action(
         "primary/secondary-token",
@@ -288,7 +290,7 @@ PATHS: Final = (
             "ttl": Duration("How long the token can be used.", default=TOKEN_TTL_SECONDS_DEFAULT, ignores_null=True),
             "secondary_api_addr": Text("Address of the secondary, in place of its nodes' api_addr."),
             "secondary_public_key": Unsupported("the activation token is not encrypted"),
-            **_TRUST,
+            **_CA_FIELDS,
         },
     ),
     _declare_action("primary/revoke-secondary", revoke_secondary, "Revoke a secondary.", _ID),
@@ -296,13 +298,16 @@ PATHS: Final = (
         "secondary/enable",
         enable_secondary,
         "Make this cluster a secondary, and replace all its data.",
-        {**_ACTIVATION, "force": Bool("Discard the mounts, policies and entities of this cluster.", default=False)},
+        {
+            **_ACTIVATION_FIELDS,
+            "force": Bool("Discard the mounts, policies and entities of this cluster.", default=False),
+        },
     ),
     _declare_action(
         "secondary/update-primary",
         update_primary,
         "Follow another primary.",
-        {**_ACTIVATION, "force": Bool("Follow a primary with an earlier timeline.", default=False)},
+        {**_ACTIVATION_FIELDS, "force": Bool("Follow a primary with an earlier timeline.", default=False)},
     ),
     _declare_action(
         "secondary/promote",
@@ -310,7 +315,7 @@ PATHS: Final = (
         "Make this secondary the primary.",
         {"force": Bool("Promote even if that can lose writes.", default=False), **_CLUSTER_ADDRESS},
     ),
-    _declare_action("secondary/disable", disable_secondary, "End replication, and keep the data."),
+    _declare_action("secondary/disable", disable_secondary, "Disable replication, and keep the data."),
     _declare_action("secondary/operation-token/delete", delete_operation_token, "Revoke the DR operation token."),
     Path(
         "replication/dr/secondary/config",
@@ -321,7 +326,7 @@ PATHS: Final = (
         },
         read=read_config,
         update=write_config,
-        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
         # A revoked token could otherwise raise `max_staleness`, and so become valid again.
         on_secondary_write=OnSecondary.LOCAL | OnSecondary.OPERATION_TOKEN,
         help="Configure reads on this secondary.",
@@ -336,7 +341,7 @@ PATHS: Final = (
         arbitrary=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
-        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
         help="Start, show or cancel the generation of a DR operation token.",
     ),
     Path(
@@ -347,7 +352,7 @@ PATHS: Final = (
         arbitrary=True,
         unrecorded=SECRET_FIELDS,
         where=Where.ACTIVE,
-        on_secondary=_FAILOVER | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
         help="Submit a key share of this site for a DR operation token.",
     ),
 )

@@ -80,7 +80,7 @@ PATHS = (
         upload=True,
         streams=True,
         help="Restore a snapshot that was taken under different keys.",
-        description="Afterwards every node is sealed, until it is opened with the keys of the snapshot.",
+        description="Afterwards every node is sealed, until it is unsealed with the keys of the snapshot.",
     ),
     Path(
         "storage/raft/snapshot-verify",

@@ -56,7 +56,7 @@ class TokenEventAccess:
             if acl.is_root or not path:
                 return acl.is_root
             spelling = router.find_spelling(path)
-        except (NotFound, NamespaceLocked, PermissionDenied):  # also for a namespace that is no descendant
+        except (NotFound, NamespaceLocked, PermissionDenied):  # or the namespace is not a descendant
             return False
         if spelling is not None:
             if acl.list_slow_spellings(spelling):
@@ -66,7 +66,7 @@ class TokenEventAccess:
         return decision.allowed and ("*" in decision.event_types or matches_any(event.type, decision.event_types))
 
     async def compile_policies(self, event: Event | None) -> None:
-        """Compile what the checks need for the subscription, and for an event."""
+        """Compile the ACLs for the subscription's path and, if there is an event, for the event's path."""
         await self._compile(self._namespace_id, self._path)
         if event is not None:
             await self._compile(event.namespace_id, event.path)

@@ -1,4 +1,4 @@
-"""`sys/events/subscribe/{type}`, a WebSocket of events, and `sys/events/recording`, the switch of their log."""
+"""`sys/events/subscribe/{type}`, a WebSocket of events, and `sys/events/recording`, which enables the event log."""
 
 from functools import partial
 from typing import TYPE_CHECKING, Final

@@ -48,20 +48,20 @@ BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
 """Enough for the maximum number of the longest paths, plus their indexes and JSON escapes."""
 
 NAMESPACES_MAX: Final = 16
-"""Namespaces that the names of one watch may lead into. A check may have to open each, which takes a millisecond."""
+"""Maximum namespaces that one watch may span. A check may have to open each, which takes a millisecond."""
 
 _DENIED: Final = "permission denied"
 _UNWATCHABLE: Final = "cannot be watched"
 
 
 class _Query(NamedTuple):
-    """All that a waiting watch retains of its request."""
+    """The request state that a waiting watch retains."""
 
     token: str
     address: str
     previous: Indexes
     names: dict[str, dict[str, str]]
-    """By namespace ID: each path or lease as the caller names it, and as that namespace does."""
+    """For each namespace ID, a map from the requested path or lease ID to its namespace-relative form."""
     leases: frozenset[str]
     uncounted: set[str]
     """The paths that the first check counts as used, if they are KV secrets."""
@@ -77,29 +77,29 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
         raise PermissionDenied
     if request.inline_entry is not None:  # its token is invalid by the time the stream starts
         raise BadRequest("requests with inline authentication cannot watch; log in first")
-    seconds: float = request.get("wait")
-    if not 0 <= seconds <= WAIT_SECONDS_MAX:
+    wait_seconds: float = request.get("wait")
+    if not 0 <= wait_seconds <= WAIT_SECONDS_MAX:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
     leases, components = request.get("leases") or {}, engine.components
-    previous = validate_indexes(request.get("paths") or {}, leases)
-    names = _group_by_namespace(components, previous, leases)
+    previous_indexes = validate_indexes(request.get("paths") or {}, leases)
+    names = _group_by_namespace(components, previous_indexes, leases)
     for namespace_id, paths in names.items():
         with suppress(NotFound), components.descendants.keep_open(namespace_id) as target_components:
             await _load_acls(target_components, request, entry, paths.values())
-    uncounted = {name for name in previous if name not in leases}
-    query = _Query(request.token, request.remote_address, previous, names, frozenset(leases), uncounted)
+    uncounted = {name for name in previous_indexes if name not in leases}
+    query = _Query(request.token, request.remote_address, previous_indexes, names, frozenset(leases), uncounted)
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    size, tenant = sum(map(len, previous)), components.namespace.tenant
-    pending = Watch(components.watchers, entry.key, seconds, check, encode, size=size, tenant=tenant)
-    return Response(stream=Stream(pending, JSON))
+    size, tenant = sum(map(len, previous_indexes)), components.namespace.tenant
+    pending_watch = Watch(components.watchers, entry.key, wait_seconds, check, encode, size=size, tenant=tenant)
+    return Response(stream=Stream(pending_watch, JSON))
 
 
 def _group_by_namespace(
     components: Components, names: Iterable[str], leases: Container[str]
 ) -> dict[str, dict[str, str]]:
-    """Map the ID of each namespace to the names in it, and each name to its form there. Omit those beyond the limit."""
+    """Group the names by namespace ID, each with its relative form. Omit namespaces beyond `NAMESPACES_MAX`."""
     groups: dict[str, dict[str, str]] = {}
     for name in names:
         if name in leases:
@@ -126,7 +126,7 @@ async def _load_acls(components: Components, request: Request, entry: TokenEntry
 
 
 async def _compute_watch_result(
-    descendants: DescendantAccess, own_id: str, query: _Query, pacer: Pacer
+    descendants: DescendantAccess, own_namespace_id: str, query: _Query, pacer: Pacer
 ) -> Result | None:
     """Compute the result from the current state and the token's current permissions.
 
@@ -145,7 +145,7 @@ async def _compute_watch_result(
         except PolicyNotCompiled:
             return build_empty_result(POLICIES_CHANGED)
         except (NotFound, NamespaceLocked) as error:
-            if isinstance(error, NamespaceLocked) and namespace_id == own_id:
+            if isinstance(error, NamespaceLocked) and namespace_id == own_namespace_id:
                 return build_empty_result(LOCKED)
             current |= dict.fromkeys(names, _DENIED)
     return compare_indexes(query.previous, current)
@@ -195,7 +195,7 @@ def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str
     lease = components.leases.get(lease_id) if len(lease_id) <= PATH_LENGTH_MAX else None
     if lease is None:
         return 0
-    if lease.token != (entry.parent if entry.type == "batch" else entry.key):  # a batch token has its parent's
+    if lease.token != (entry.parent if entry.type == "batch" else entry.key):  # batch tokens use the parent
         return _DENIED
     return 0 if 0 < lease.expire_time <= components.now() else 1
 

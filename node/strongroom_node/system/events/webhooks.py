@@ -48,11 +48,11 @@ def validate_url(url: str) -> None:
     if not url.isprintable() or " " in url:
         raise BadRequest("url has a space or a control character, such as the final newline of a file")
     try:
-        components = urlsplit(url)
-        host = components.hostname or ""
-        is_valid = bool(host) and components.port != 0
-        if components.scheme != "https":
-            is_valid &= components.scheme == "http" and (host == "localhost" or ip_address(host).is_loopback)
+        url_parts = urlsplit(url)
+        host = url_parts.hostname or ""
+        is_valid = bool(host) and url_parts.port != 0
+        if url_parts.scheme != "https":
+            is_valid &= url_parts.scheme == "http" and (host == "localhost" or ip_address(host).is_loopback)
     except ValueError:
         is_valid = False
     if not is_valid:
@@ -149,9 +149,9 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     webhook = store.get_webhook(CONFIGS.key(request))
     if webhook is None or (state := STATES.get(store.view, webhook.settings.id)) is None:
         return None
-    first = store.get_first(webhook.settings.id, state)
+    oldest_event = store.get_first(webhook.settings.id, state)
     times = {
-        "oldest_queued_time": first.event.time if first else 0.0,
+        "oldest_queued_time": oldest_event.event.time if oldest_event else 0.0,
         "last_success_time": state.last_success,
         "last_failure_time": state.last_failure,
     }
@@ -166,7 +166,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
 
 
 async def send_test_event(engine: "SystemEngine", request: Request) -> Response:
-    """Send one event of the type `webhook/test` past the queue, and return the result."""
+    """Send one `webhook/test` event, bypassing the queue, and return the result."""
     name, node = CONFIGS.key(request), engine.components.node
     webhook = engine.core.webhooks.store.get_webhook(name)
     if webhook is None:

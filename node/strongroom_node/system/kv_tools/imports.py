@@ -1,7 +1,7 @@
 """`sys/import`: the writes of `operator import` that keep another server's version numbers, timestamps and IDs.
 
 Each request writes one object that its path names, so each has its own audit records. It needs `sudo` here, and the
-capabilities of the ordinary write too: a `deny` on a secret also holds against an import.
+capabilities of the ordinary write too: a `deny` on a secret also applies to an import.
 """
 
 import re
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 OBJECT_BYTES_MAX: Final = 7 << 20
 """One object is one transaction, of at most 8 MiB. The CLI sends a longer history in several requests."""
 
-_KEY_PURPOSE: Final = b"import state fingerprints "
+_FINGERPRINT_KEY_PURPOSE: Final = b"import state fingerprints "
 _ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
 
 
@@ -55,7 +55,7 @@ async def _authorize(
 
 
 async def read_support(engine: "SystemEngine", _request: Request) -> Response:
-    """Return what an import must know about this server before it plans."""
+    """Return the supported mount types and other server properties that planning an import needs."""
     components = engine.components
     return Response(
         data={
@@ -64,7 +64,9 @@ async def read_support(engine: "SystemEngine", _request: Request) -> Response:
             "default_policy": DEFAULT_TEXT,
             # An older node ignores these keys, and would grant the rule's capabilities to the requests that it serves.
             "enforced_policy_keys": ["control_group", "mfa_methods"] if engine.has_uniform_version() else [],
-            "fingerprint_key": components.tokens.derive_key(_KEY_PURPOSE + components.namespace.id.encode()).hex(),
+            "fingerprint_key": components.tokens.derive_key(
+                _FINGERPRINT_KEY_PURPOSE + components.namespace.id.encode()
+            ).hex(),
         }
     )
 

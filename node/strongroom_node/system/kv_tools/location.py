@@ -18,7 +18,7 @@ from strongroom_storage.entry import KEY_BYTES_MAX
 PATH_CHARACTERS_MAX: Final = 1024
 """Above the longest mount path plus the longest name."""
 
-_PAGE_NAMES: Final = 256
+_LIST_PAGE_SIZE: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class KVLocation:
 
     @property
     def path(self) -> str:
-        """Return the path as the `kv` commands take it."""
+        """Return the path as the `kv` commands accept it, without `data/`."""
         return self.engine.mount.path + self.name
 
     def build_api_path(self, prefix: str, name: str) -> str:
@@ -57,12 +57,12 @@ class KVLocation:
             if self.name > after and view.index_of(METADATA + self.name):
                 yield self.name
             return
-        while names := list_secret_names(view, self.name, after, _PAGE_NAMES):
+        while names := list_secret_names(view, self.name, after, _LIST_PAGE_SIZE):
             yield from names
             after = names[-1]
 
     def describe_absence(self) -> str:
-        """Say that no secret is here, and name the likely mistakes in the path."""
+        """Return the error message for a missing secret, with hints about likely mistakes in the path."""
         hints = [] if self.is_folder else ["the path of a folder ends with a slash"]
         prefix, slash, name = self.name.partition("/")
         if slash and prefix in VERSIONED_PREFIXES:
@@ -90,7 +90,7 @@ class KVCaller:
         """Return why the policies forbid an operation, or None if they allow it with any parameters.
 
         A tool sends no request that constraints could be applied to. Checking them against the stored values would
-        confirm guesses to a caller who cannot read those.
+        confirm guesses to a caller who cannot read those values.
         """
         decision = self.acl.check(operation, path)
         if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):

@@ -58,7 +58,7 @@ BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
 """One batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
 
 
-class _Item(NamedTuple):
+class _CheckedSecret(NamedTuple):
     """A checked secret. `packed` is its record as stored."""
 
     name: str
@@ -76,7 +76,7 @@ class _Move:
         self.is_batched: bool = request.get("batched")
         self.mover = SecretMover(source.engine, target.engine, is_copy=request.get("copy"))
         self.authorizer = MoveAuthorizer(caller, source, target, is_copy=self.mover.is_copy)
-        self.items: list[_Item] = []
+        self.items: list[_CheckedSecret] = []
         self.size = MoveSize()
         self.version_count = self.copied_count = 0
         self._has_hidden = False
@@ -85,7 +85,7 @@ class _Move:
     def scan(self, after: str) -> Iterator[None]:
         """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all.
 
-        A hidden secret fails the first or the last batch, whatever its position and whatever else fails. Otherwise a
+        A hidden secret fails the first or the last batch, regardless of its position and of other errors. Otherwise a
         caller could find its name by bisection of the sort order.
         """
         try:
@@ -109,12 +109,12 @@ class _Move:
             item = self._check_secret(target_view, name, source_view.get(METADATA + name))
             if item is None:
                 continue
-            values, byte_count = self.mover.measure(name, item.target_name, item.secret, len(item.packed))
+            value_count, byte_count = self.mover.measure(name, item.target_name, item.secret, len(item.packed))
             if byte_count > ATOMIC_MAX.bytes:
                 path = self.source.engine.mount.path + name
                 raise BadRequest(f"the versions of {path} exceed {ATOMIC_MAX.bytes >> 20} MiB; destroy some of them")
             size.secrets += 1
-            size.values += values
+            size.values += value_count
             size.bytes += byte_count
             self.version_count += len(item.secret.versions)
             is_full = is_full or (size.secrets > 1 and size.exceeds(limit))
@@ -134,7 +134,9 @@ class _Move:
         if hidden_name:
             self.authorizer.require_visible(hidden_name)
 
-    def _check_secret(self, target: StorageView | Transaction, name: str, packed: bytes | None) -> _Item | None:
+    def _check_secret(
+        self, target: StorageView | Transaction, name: str, packed: bytes | None
+    ) -> _CheckedSecret | None:
         """Authorize and check one secret. Return None if it is gone, or if an interrupted run has copied it."""
         if packed is None:
             return None
@@ -147,7 +149,7 @@ class _Move:
             raise BadRequest(f"the target of {mount}{name}, {mount}{target_name}, is within {self.source.path}")
         existing = target.get(METADATA + target_name)
         if existing is None:
-            return _Item(name, target_name, packed, secret)
+            return _CheckedSecret(name, target_name, packed, secret)
         if self.is_batched and self.mover.is_copy and is_copy_of(record.decode_secret(existing), secret):
             self.copied_count += 1
             return None
@@ -170,7 +172,7 @@ class _Move:
                 raise self._build_conflict_error()
         source, target = MountTransaction(tx, load_config(tx)), MountTransaction(target_tx, load_config(target_tx))
         for planned in self.items:
-            item: _Item | None = planned
+            item: _CheckedSecret | None = planned
             packed = tx.get(METADATA + planned.name)
             if packed != planned.packed or target_tx.get(METADATA + planned.target_name) is not None:
                 item = self._check_secret(target_tx, planned.name, packed)

@@ -24,12 +24,12 @@ class MoveAuthorizer:
         self._caller, self._source, self._target, self._is_copy = caller, source, target, is_copy
         self._filter = source.create_filter(caller.acl)
         self._allowed: set[tuple[str, SecretTraits]] = set()
-        """The folders whose secrets all have the same rules, each with traits that passed."""
+        """A cache of authorized (folder, traits) pairs, for folders whose secrets all match the same rules."""
 
     def require_locations(self) -> None:
-        """Check what does not depend on the store, so that these errors reveal nothing about it.
+        """Run the checks that do not depend on stored data, so that their errors reveal nothing about it.
 
-        A folder must be listable. The error for a hidden secret in it then says no more than a listing does.
+        A folder must be listable. The error for a hidden secret in it then reveals no more than a listing does.
         """
         if self._source.is_folder:
             self._caller.require(Operation.LIST, self._source.build_api_path("metadata", self._source.name))

@@ -1,4 +1,4 @@
-"""Which policies gain or lose `read` on the secrets of a move or copy, for its plan."""
+"""Find the policies that gain or lose `read` on the secrets of a move or copy, for its dry run."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 COMPARISONS_MAX: Final = 2_000_000
-"""Policies with a rule for either folder, times secrets: about 5 s if no two secrets share a folder."""
+"""Limit on relevant policies multiplied by secrets. It takes about 5 s if no two secrets share a folder."""
 
 
 @dataclass(slots=True)
-class _Reader:
+class _PolicyAccessChange:
     """A policy, with the numbers of secrets that it can read only at the target, and only at the source."""
 
     name: str
@@ -82,7 +82,7 @@ async def compare_readers(
     return [change for change in changes if change["gains"] or change["losses"]]
 
 
-async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> list[_Reader]:
+async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> list[_PolicyAccessChange]:
     """Compile the policies that may grant something below one of the folders. No ACL is cached, or evicted."""
     components, readers = engine.components, []
     for name in components.policies.list_names():
@@ -90,5 +90,5 @@ async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> lis
         policies = await parse_policies(engine, components.policies.load_policies((name,)))
         acl = await run_by_size(engine, policies, compile_policies, policies, components.now())
         if not acl.is_root and any(map(acl.may_grant_below, folders)):
-            readers.append(_Reader(name, acl))
+            readers.append(_PolicyAccessChange(name, acl))
     return readers

@@ -86,7 +86,7 @@ class _Search:
             return None
         while True:
             if self._has_progress and components.now() >= self._deadline:
-                # A visible position says nothing about hidden names, even if the cursor is used as an oracle.
+                # A visible position reveals nothing about hidden names, even if the cursor is used as an oracle.
                 return self._last_visible or Position(mount.path, after)
             self._has_progress = True
             try:

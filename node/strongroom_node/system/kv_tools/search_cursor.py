@@ -24,7 +24,7 @@ _NAME_BYTES: Final = 512
 
 
 class Position(NamedTuple):
-    """The last name that a scan has covered, relative to its mount, and for an undo the work that follows it."""
+    """The last name that a scan has covered, relative to its mount. For an undo, `counts` describes the work left."""
 
     mount: str = ""
     name: str = ""

@@ -91,12 +91,12 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def erase_mount(engine: "SystemEngine", request: Request) -> None:
-    """Erase a disabled mount's data before its window has passed."""
+    """Erase a disabled mount's data before its `undo_window` expires."""
     await engine.components.mounts.trash.erase(_select_entry(engine, request))
 
 
 async def erase_expired_mounts(engine: "SystemEngine") -> float:
-    """Erase the mounts whose window has passed, and return the next expiry."""
+    """Erase the mounts whose `undo_window` has expired, and return the next expiry."""
     return await engine.components.mounts.trash.erase_expired(engine.components.now())
 
 

@@ -72,11 +72,11 @@ _PROBLEM_TEXTS: Final = {
     UndoProblem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
     UndoProblem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
 }
-_NO_TRASH: Final = "secrets whose metadata was deleted can only come from a snapshot"
+_NO_TRASH_WARNING: Final = "secrets whose metadata was deleted can only come from a snapshot"
 
 
 class _Continuation(NamedTuple):
-    """The content of a cursor: the last secret that was changed, and what follows it."""
+    """The content of a cursor: the last secret that was changed, and the work that remains after it."""
 
     name: str
     remaining: int
@@ -90,7 +90,7 @@ class FolderUndo:
     def __init__(
         self, components: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
     ) -> None:
-        """Check what does not depend on the store, so that these errors reveal nothing. Raises PermissionDenied."""
+        """Run the checks that need no stored data, so that their errors reveal nothing. Raises PermissionDenied."""
         self.archive = ArchivedFolder()
         self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
@@ -167,20 +167,21 @@ class FolderUndo:
                 yield from self._scan_trash(self._time, after)
             else:
                 self._trash_keys.update(saved_keys)
-        archived = self.archive.names[bisect_right(self.archive.names, after) :]
-        for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived)):
+        archived_names = self.archive.names[bisect_right(self.archive.names, after) :]
+        for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived_names)):
             yield
             self._visit_name(name)
             if start is not None and self._remaining_count:
                 self._remaining_count = max(start.remaining - len(self._changes), 1)
                 break
-        # Whether or not they changed, which the caller must not learn. After a cursor, this would show where they sort.
+        # Hidden secrets are reported even if unchanged, because the caller must not learn whether they changed.
+        # They are not reported after a cursor, which would reveal their position in the sort order.
         for message in sorted(self._folder_problems) if start is None else ():
             self._secret_count += 1
             self._add_problem(location.name, UndoProblem.DENIED, message)
 
     def _visit_name(self, name: str) -> None:
-        """Plan a name if the caller may learn of it. No listing shows a removed secret until it is restored."""
+        """Plan a secret if the caller may see it. No listing shows a removed secret until it is restored."""
         location = self._location
         is_removed = not location.engine.view.index_of(METADATA + name)
         if is_removed and self._find_restore_denial(name):
@@ -216,7 +217,7 @@ class FolderUndo:
         return self._find_denial(name, [_READ_ACCESS, *_RESTORE_ACCESSES])
 
     def _scan_trash(self, time: int, after: str) -> Iterator[None]:
-        """Find the secret that was at each path at the time. If several qualify, the one removed first was there."""
+        """Find the trash entry that was at each path at `time`. Of several candidates, it is the one removed first."""
         removal_times: dict[str, int] = {}
         for key, entry in iter_trash(self._location.engine):
             yield
@@ -228,10 +229,8 @@ class FolderUndo:
     def _add_plan(self, undo: SecretUndo) -> None:
         """Add a plan as a change or as a problem."""
         # An old value must be readable for the caller, or another of its tokens could read it as the latest one.
-        name, reads = (
-            undo.name,
-            [_READ_ACCESS] if undo.plan.restore or undo.plan.step is VersionAction.ROLL_BACK else [],
-        )
+        reads = [_READ_ACCESS] if undo.plan.restore or undo.plan.step is VersionAction.ROLL_BACK else []
+        name = undo.name
         if (reason := self._find_denial(name, reads + self._list_accesses(undo))) is not None:
             self._add_problem(name, UndoProblem.DENIED, reason)
             return
@@ -267,10 +266,11 @@ class FolderUndo:
 
     def _require_no_problems(self) -> None:
         if self._problems:
-            first = self._problems[0]
-            count = f"{self._problem_count:,} problems, the first at " if self._problem_count > 1 else ""
-            message = f"cannot undo, so nothing was changed: {count}{first['path']}: {first['message']}"
-            raise self._caller.deny(message) if first["reason"] == UndoProblem.DENIED else BadRequest(message)
+            first_problem = self._problems[0]
+            count_prefix = f"{self._problem_count:,} problems, the first at " if self._problem_count > 1 else ""
+            detail = f"{first_problem['path']}: {first_problem['message']}"
+            message = f"cannot undo, so nothing was changed: {count_prefix}{detail}"
+            raise self._caller.deny(message) if first_problem["reason"] == UndoProblem.DENIED else BadRequest(message)
         if self._remaining_count:
             raise BadRequest(
                 f"the changes at {self._location.path} exceed one transaction, which holds {CHANGES_MAX:,} secrets or "
@@ -322,7 +322,7 @@ class FolderUndo:
             warnings.append(f"removed secrets are skipped where {reason.replace(ANY_NAME, '*')}")
         if self._time is not None and not self.archive.time and (not window or self._time < kv_engine.now() - window):
             cause = "the time is before the undo_window" if window else "undo_window is not set"
-            warnings.append(f"{cause}, so {_NO_TRASH}")
+            warnings.append(f"{cause}, so {_NO_TRASH_WARNING}")
         return warnings
 
 

@@ -67,7 +67,7 @@ PATHS = allow_in_namespaces(
         fields={
             **ENABLE_FIELDS,
             "path": MountPath("Path of the mount below auth/."),
-            "token_type": Text("Kind of tokens.", ignores_null=True),
+            "token_type": Text("Type of the tokens that the auth method issues.", ignores_null=True),
         },
         read=read_method,
         update=enable_method,

@@ -129,9 +129,9 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
     if source.startswith("auth/") != target.startswith("auth/"):
         raise BadRequest("cannot remount between auth methods and secrets engines")
     components.mounts.check_free(target)
-    migration = random_uuid()
-    await engine.mount_manager.move(mount, target, migration)
-    response = Response(data={"migration_id": migration})
+    migration_id = random_uuid()
+    await engine.mount_manager.move(mount, target, migration_id)
+    response = Response(data={"migration_id": migration_id})
     response.warn(
         "Mount move has been queued. Progress will be reported in Vault's server log, "
         "tagged with the returned migration_id"
@@ -184,7 +184,10 @@ PATHS = allow_in_namespaces(
     ),
     Path(
         "remount",
-        fields={"from": Text("Path of the mount now.", required=True), "to": Text("Its new path.", required=True)},
+        fields={
+            "from": Text("Current path of the mount.", required=True),
+            "to": Text("New path of the mount.", required=True),
+        },
         update=remount,
         sudo=True,
         help="Move a mount to another path.",

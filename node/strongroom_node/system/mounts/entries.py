@@ -25,7 +25,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
 VISIBILITIES = ("", "hidden", "unauth")
-_LISTS = (
+_LIST_SETTINGS = (
     "audit_non_hmac_request_keys",
     "audit_non_hmac_response_keys",
     "passthrough_request_headers",
@@ -38,7 +38,7 @@ ENABLE_FIELDS: dict[str, Field] = {
     "config": Map("Settings of the mount, with the fields of its tune path."),
     "options": Map("Options of the engine, such as version for kv."),
     "local": Bool("Mark the mount as local. DR replication still copies it.", default=False),
-    "seal_wrap": Bool("Wrap critical values by the seal as well.", default=False),
+    "seal_wrap": Bool("Enable seal wrapping of critical values.", default=False),
     "external_entropy_access": Bool("Use the seal as an entropy source.", default=False),
     "plugin_name": Text("Name of the plugin; the older form of type."),
     "plugin_version": Text("Version of the plugin."),
@@ -48,8 +48,8 @@ TUNE_FIELDS: dict[str, Field] = {
     "default_lease_ttl": Text("Default lease TTL; `system` for the server's."),
     "max_lease_ttl": Text("Maximum lease TTL; `system` for the server's."),
     "description": Text("Description of the mount."),
-    "audit_non_hmac_request_keys": StringList("Request keys that audit devices show in clear."),
-    "audit_non_hmac_response_keys": StringList("Response keys that audit devices show in clear."),
+    "audit_non_hmac_request_keys": StringList("Request keys that audit devices log without an HMAC."),
+    "audit_non_hmac_response_keys": StringList("Response keys that audit devices log without an HMAC."),
     "options": Map("Options of the engine. An empty value removes an option."),
     "listing_visibility": Text("`unauth` lists the mount to clients without a token."),
     "passthrough_request_headers": StringList("Request headers that the engine receives."),
@@ -126,12 +126,16 @@ def describe_tune(components: Components, mount: Mount) -> dict[str, Any]:
 
 def _describe_config(mount: Mount) -> dict[str, Any]:
     config = mount.config
-    optional = (*_LISTS, "listing_visibility", "trim_request_trailing_slashes")
+    optional_names = (*_LIST_SETTINGS, "listing_visibility", "trim_request_trailing_slashes")
     settings: dict[str, Any] = {
         "default_lease_ttl": int(config.default_lease_ttl),
         "force_no_cache": config.force_no_cache,
         "max_lease_ttl": int(config.max_lease_ttl),
-        **{name: list(value) if name in _LISTS else value for name in optional if (value := getattr(config, name))},
+        **{
+            name: list(value) if name in _LIST_SETTINGS else value
+            for name in optional_names
+            if (value := getattr(config, name))
+        },
     }
     if config.user_lockout:
         # Vault returns only the `user_lockout_*` keys. Clients of earlier releases read the keys that they wrote.
@@ -173,7 +177,7 @@ def _merge_config(components: Components, mount: Mount, fields: dict[str, Any]) 
     if fields.get("listing_visibility", "") not in VISIBILITIES:
         raise BadRequest("invalid value for 'listing_visibility'")
     changes = {name: fields[name] for name in _COPIED_SETTINGS if name in fields}
-    changes |= {name: tuple(fields[name]) for name in _LISTS if name in fields}
+    changes |= {name: tuple(fields[name]) for name in _LIST_SETTINGS if name in fields}
     for kind in ("default", "max"):
         if ttl := fields.get(f"{kind}_lease_ttl"):
             changes[f"{kind}_lease_ttl"] = _parse_lease_ttl(kind, ttl)
@@ -285,7 +289,7 @@ def list_ineffective_setting_warnings(components: Components, mount: Mount, fiel
         warnings.append(f"plugin_version has no effect: This mount runs the built-in plugin, {RUNNING_VERSION}.")
     if lockout := settings.get("user_lockout_config"):
         if components.plugins.find_mount_type(mount).get_login_alias is None:
-            warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} lock no user out.")
+            warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} have no user lockout.")
         elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
             warnings.append(f"user_lockout_config has unrecognized keys. Valid keys: {', '.join(_LOCKOUT_FIELDS)}.")
     return Response(warnings=warnings) if warnings else None

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 WARNING_PATHS_MAX: Final = 10
-"""The mounts and connections that one warning names."""
+"""Maximum number of mounts and connections that one warning lists."""
 
 
 async def list_pins(engine: "SystemEngine", _request: Request) -> Response:
@@ -78,18 +78,18 @@ async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
         return Response()
     users = await list_plugin_users(engine, kind, name, registration.allowed_namespaces)
     response = Response()
-    stranded_accessors: set[str] = set()
+    unstartable_accessors: set[str] = set()
     for version in sorted(users.keys() - {registration.pinned_version}):
         if reason := await _diagnose_version(plugins.external, registration, kind, name, version):
-            stranded_accessors.update(user.accessor for user in users[version])
+            unstartable_accessors.update(user.accessor for user in users[version])
             paths = [user.path for user in users[version]]
-            listed = ", ".join(paths[:WARNING_PATHS_MAX]) + (" and others" if len(paths) > WARNING_PATHS_MAX else "")
+            path_list = ", ".join(paths[:WARNING_PATHS_MAX]) + (" and others" if len(paths) > WARNING_PATHS_MAX else "")
             response.warn(
-                f'plugin_version "{version}" of {listed} cannot run: {reason}. '
+                f'plugin_version "{version}" of {path_list} cannot run: {reason}. '
                 "Their next start will fail: change their plugin_version, or pin a version again"
             )
     await plugins.external.update(kind, name, lambda before: replace(before, pinned_version=""))
-    await plugins.restart_external(kind, name, except_accessors=stranded_accessors)
+    await plugins.restart_external(kind, name, except_accessors=unstartable_accessors)
     return response
 
 

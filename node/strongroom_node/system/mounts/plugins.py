@@ -136,15 +136,17 @@ async def _apply_reported_version(catalog: ExternalCatalog, binary: PluginBinary
     As in Vault, such a plugin can be registered, because its file may be replaced afterwards.
     """
     try:
-        reported = normalize_version(await catalog.inspect(binary))
+        reported_version = normalize_version(await catalog.inspect(binary))
     except BadRequest as error:
         return binary, f"the plugin is registered, but does not run: {'; '.join(error.messages)}"
-    if reported and binary.version and reported != binary.version:
+    if reported_version and binary.version and reported_version != binary.version:
         raise BadRequest(
-            f"plugin version mismatch: {binary.name} reported version ({reported}) did not match requested version "
-            f"({binary.version})"
+            f"plugin version mismatch: {binary.name} reported version ({reported_version}) did not match "
+            f"requested version ({binary.version})"
         )
-    return replace(binary, version=binary.version or ("" if is_builtin_version(reported) else reported)), ""
+    return replace(
+        binary, version=binary.version or ("" if is_builtin_version(reported_version) else reported_version)
+    ), ""
 
 
 async def register_plugin(engine: "SystemEngine", request: Request) -> Response | None:
@@ -160,11 +162,14 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
     binary, warning = await _apply_reported_version(catalog, binary)
     before = catalog.get(binary.kind, binary.name) or Registration()
     patterns = request.get("allowed_namespaces")
-    allowed = None if patterns is None else tuple(pattern.strip("/") for pattern in patterns)
-    await catalog.register(binary, allowed)
-    replaced = before.versions.get(binary.version)
-    is_replaced = replaced is not None and replaced.to_binary(binary.kind, binary.name, binary.version) != binary
-    is_restricted = allowed is not None and not set(before.allowed_namespaces) <= set(allowed)
+    allowed_namespaces = None if patterns is None else tuple(pattern.strip("/") for pattern in patterns)
+    await catalog.register(binary, allowed_namespaces)
+    previous_executable = before.versions.get(binary.version)
+    is_replaced = (
+        previous_executable is not None
+        and previous_executable.to_binary(binary.kind, binary.name, binary.version) != binary
+    )
+    is_restricted = allowed_namespaces is not None and not set(before.allowed_namespaces) <= set(allowed_namespaces)
     if is_restricted or (is_replaced and not warning):  # a running plugin is better than one that cannot start
         await engine.components.plugins.restart_external(binary.kind, binary.name)
     return Response(warnings=[warning]) if warning else None
@@ -188,7 +193,11 @@ async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
     def remove_version(before: Registration) -> Registration:
         if version and version == before.pinned_version:
             raise BadRequest("cannot delete a pinned version")
-        versions = {other: executable for other, executable in before.versions.items() if other != version}
+        versions = {
+            other_version: executable
+            for other_version, executable in before.versions.items()
+            if other_version != version
+        }
         return msgspec.structs.replace(before, versions=versions)
 
     if catalog.get(kind, request.get("name")) is not None:

@@ -29,12 +29,14 @@ class DocumentCache:
         """
         key = components.namespace.id, generic_mount_paths, mount_paths
         tenant = components.namespace.tenant
-        external = await load_documents(components, mount_paths)
+        plugin_documents = await load_documents(components, mount_paths)
         async with self._locks.setdefault(tenant, asyncio.Lock()):
-            generation = components.mounts.generation, hash(tuple(external.items()))
+            generation = components.mounts.generation, hash(tuple(plugin_documents.items()))
             cached = self._documents.get(key)
             if cached is not None and cached[0] == generation:
                 return cached[1]
-            document = await encode_document(components, mount_paths, external, generic_mount_paths=generic_mount_paths)
+            document = await encode_document(
+                components, mount_paths, plugin_documents, generic_mount_paths=generic_mount_paths
+            )
             self.budget.put(self._documents, key, (generation, document), len(document), tenant)
             return document

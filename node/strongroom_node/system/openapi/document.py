@@ -58,7 +58,7 @@ async def list_visible_mounts(components: Components, request: Request) -> tuple
 async def encode_document(
     components: Components,
     mount_paths: tuple[str, ...],
-    own_documents: Mapping[str, bytes],
+    plugin_documents: Mapping[str, bytes],
     *,
     generic_mount_paths: bool,
 ) -> bytes:
@@ -67,10 +67,10 @@ async def encode_document(
     for mount_path in mount_paths:
         mount = components.mounts.all().get(mount_path)
         if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described_types):
-            continue  # with generic paths, another mount of its type has the same ones
+            continue  # generic paths are the same for all mounts of a type
         described_types.add(get_mount_parameter(mount))
-        if mount_path in own_documents:
-            _add_own_document(builder, mount, own_documents[mount_path], generic=generic_mount_paths)
+        if mount_path in plugin_documents:
+            _add_plugin_document(builder, mount, plugin_documents[mount_path], generic=generic_mount_paths)
             continue
         declarations = components.router.get_route(mount).table.paths
         for path in (*direct.PATHS, *declarations) if mount_path == "sys/" else declarations:
@@ -113,12 +113,12 @@ class _DocumentBuilder:
     def __init__(self) -> None:
         self.paths: dict[str, msgspec.Raw] = {}
         self.bodies: dict[str, msgspec.Raw] = {}
-        self._names: set[str] = set()
+        self._operation_ids: set[str] = set()
 
     def reserve_operation_id(self, preferred_id: str, generated_id: str) -> str:
         """Reserve a unique operation ID. Of several mounts of one type, only the first gets Vault's ID."""
-        name = generated_id if not preferred_id or preferred_id in self._names else preferred_id
-        self._names.add(name)
+        name = generated_id if not preferred_id or preferred_id in self._operation_ids else preferred_id
+        self._operation_ids.add(name)
         return name
 
     def add_body_schema(
@@ -133,8 +133,8 @@ class _DocumentBuilder:
         return name
 
 
-def _add_own_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *, generic: bool) -> None:
-    """Add the paths that a mount has described itself, below the mount and with unique operation IDs."""
+def _add_plugin_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *, generic: bool) -> None:
+    """Add the paths of a plugin's own OpenAPI document, below its mount and with unique operation IDs."""
     items, schemas = external.parse_document(data)
     mount_parameter = get_mount_parameter(mount)
     prefix = f"{'auth/' if mount.is_auth else ''}{{{mount_parameter}}}/" if generic else mount.path
@@ -251,8 +251,12 @@ def _describe_operation(
     name = builder.reserve_operation_id(get_operation_id(mount, path.pattern, verb), generated_id)
     body = {name: field for name, field in fields.items() if name not in captures and not field.query}
     # A read or delete that shares its handler with the update takes the same fields from the query.
-    takes_all = verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
-    query = {name: field for name, field in fields.items() if name not in captures and (field.query or takes_all)}
+    has_fields_in_query = (
+        verb in {"get", "delete"} and path.update is not None and path.handler(operation) == path.update
+    )
+    query = {
+        name: field for name, field in fields.items() if name not in captures and (field.query or has_fields_in_query)
+    }
     description: dict[str, Any] = {
         "operationId": name,
         "x-strongroom-id": generated_id,
@@ -276,8 +280,8 @@ def _describe_operation(
         body_name = builder.add_body_schema(
             name, "Request", {field_name: _build_schema(field) for field_name, field in body.items()}, required
         )
-        kind = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
-        content = {kind: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
+        media_type = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
+        content = {media_type: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
         content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}
         description["requestBody"] = {"content": content}
     return description

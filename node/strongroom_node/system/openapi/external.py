@@ -16,22 +16,24 @@ LOAD_TIMEOUT_SECONDS: Final = 5.0
 
 _VERBS: Final = ("get", "post", "patch", "delete")
 _PARENT_SEGMENT: Final = re.compile(r"(?:\.|%2e){2}", re.IGNORECASE)
-"""A browser resolves it, so the web UI would send a form with the user's token to a path outside the mount."""
+"""Browsers resolve `..`, so the web UI would send a form with the user's token to a path outside the mount."""
 
 
 async def load_documents(components: Components, mount_paths: tuple[str, ...]) -> dict[str, bytes]:
     """Return the documents of the mounts that generate their own, by path. Raises NotActive on a standby."""
-    loading = {}
+    pending_loads = {}
     for path in mount_paths:
         with suppress(RequestError):
             route = components.router.find(path)
             if route is not None and route.type.load_openapi is not None:
-                loading[path] = asyncio.wait_for(route.type.load_openapi(route.engine), LOAD_TIMEOUT_SECONDS)
-    documents = await asyncio.gather(*loading.values(), return_exceptions=True)
+                pending_loads[path] = asyncio.wait_for(route.type.load_openapi(route.engine), LOAD_TIMEOUT_SECONDS)
+    documents = await asyncio.gather(*pending_loads.values(), return_exceptions=True)
     for error in documents:
         if isinstance(error, BaseException) and not isinstance(error, RequestError | WriteFenced | TimeoutError):
             raise error
-    return {path: data if isinstance(data, bytes) else b"null" for path, data in zip(loading, documents, strict=True)}
+    return {
+        path: data if isinstance(data, bytes) else b"null" for path, data in zip(pending_loads, documents, strict=True)
+    }
 
 
 def parse_document(data: bytes) -> tuple[dict[str, dict[str, Any]], dict[str, dict[str, Any]]]:
@@ -59,7 +61,7 @@ def list_operations(item: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _may_create_secret(url: str, item: dict[str, Any]) -> bool:
-    """Return whether the web UI must not read a path unasked. Plugins do not declare that, so all but records may."""
+    """Return whether a GET may have side effects. Plugins do not declare that, so only records and lists are safe."""
     if "get" not in item or "delete" in item or (url.startswith("/config") and "post" in item):
         return False
     return not any(parameter.get("name") == "list" for parameter in item["get"]["parameters"])

@@ -8,7 +8,7 @@ from strongroom_node.sdk.path import Path
 
 def describe_path(path: Path) -> dict[str, Any]:
     """Return the extensions of a path item."""
-    return _name_extensions(
+    return _build_extensions(
         {
             "title": path.title,
             "button": path.button,
@@ -23,7 +23,7 @@ def describe_path(path: Path) -> dict[str, Any]:
 
 def describe_field(field: Field) -> dict[str, Any]:
     """Return the extensions of a field's schema."""
-    return _name_extensions(
+    return _build_extensions(
         {
             "of": field.of,
             "common": field.common,
@@ -37,5 +37,5 @@ def describe_field(field: Field) -> dict[str, Any]:
     )
 
 
-def _name_extensions(hints: dict[str, Any]) -> dict[str, Any]:
+def _build_extensions(hints: dict[str, Any]) -> dict[str, Any]:
     return {f"x-strongroom-{name}": value for name, value in hints.items() if value}

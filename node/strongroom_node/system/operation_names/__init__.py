@@ -24,8 +24,8 @@ def get_mount_parameter(mount: Mount) -> str:
 def _get_table_prefix(mount: Mount) -> str:
     """Return the mount's prefix in the name tables: its type, including the version for `kv`."""
     kind = f"kv_v{(mount.options or {}).get('version', '1')}" if mount.type == "kv" else mount.type
-    fixed = {"system": "sys", "token": "auth/token"}
-    return fixed.get(kind) or (f"auth/{kind}" if mount.is_auth else kind)
+    fixed_prefixes = {"system": "sys", "token": "auth/token"}
+    return fixed_prefixes.get(kind) or (f"auth/{kind}" if mount.is_auth else kind)
 
 
 @cache

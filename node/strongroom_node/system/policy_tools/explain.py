@@ -41,7 +41,7 @@ PROPOSED_POLICIES_MAX: Final = 16
 BODY_BYTES_MAX: Final = 2 << 20
 """Enough for a proposed policy of the largest size, 1 MiB, with its JSON escapes."""
 
-_WRITE: Final = (Operation.CREATE, Operation.UPDATE)
+_WRITE_OPERATIONS: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
 DENIABLE_PATHS: Final = frozenset(
@@ -58,11 +58,11 @@ _PRECEDENCE: Final = (
     Reason.MISSING_CAPABILITY,
     Reason.NO_RULE,
 )
-"""Of the policies of several namespaces, those with the earliest of these reasons explain the decision."""
+"""If policies of several namespaces apply, the namespace whose reason comes first here explains the decision."""
 
-_NO_MOUNT: Final = "No mount serves this path, so an allowed request returns 404."
+_NO_MOUNT_HINT: Final = "No mount serves this path, so an allowed request returns 404."
 API_PREFIX_HINT: Final = 'The path starts with "v1/", which is not part of the paths in policies. Remove it.'
-_NO_VISIBLE_MOUNT: Final = (
+_NO_VISIBLE_MOUNT_HINT: Final = (
     "The token has no access to a mount at this path. If the mount is KV version 2, the API path has "
     '"data/" or "metadata/" after the mount.'
 )
@@ -132,9 +132,11 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
         data["hints"].append(API_PREFIX_HINT)
     elif target.route is None:
         # An allowed request would reveal a missing mount with its 404.
-        data["hints"].append(_NO_MOUNT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT)
-    unknown = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
-    data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in unknown]
+        data["hints"].append(
+            _NO_MOUNT_HINT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT_HINT
+        )
+    missing_policies = [name for layer in subject.layers for name in layer.missing if name not in layer.policies]
+    data["hints"] += [f'The policy "{name}" does not exist, and grants nothing.' for name in missing_policies]
     path = subject.namespace.path.removeprefix(components.namespace.path) + target.query.path
     return Response(data={"path": path, "operation": request.get("operation"), **data})
 
@@ -146,7 +148,7 @@ def parse_query(request: Request) -> Query:
         raise BadRequest(f"operation must be one of {', '.join(_OPERATIONS)}")
     if not path or not path.isprintable() or "//" in "/" + path:
         raise BadRequest("path must be an API path below /v1/, without empty segments or control characters")
-    operations = _WRITE if name == "write" else (Operation(name),)
+    operations = _WRITE_OPERATIONS if name == "write" else (Operation(name),)
     if operations[0] in LISTS:
         path = path.removesuffix("/") + "/"
     return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
@@ -164,7 +166,7 @@ def route_query(components: Components, query: Query, caller_acl: ACL | None = N
     if match is None:
         return Target(query, route)
     declaration = match[0]
-    if declaration.exists is None and operations[0] in _WRITE:
+    if declaration.exists is None and operations[0] in _WRITE_OPERATIONS:
         operations = (Operation.UPDATE,)  # without an existence check, every write is an update
     spelling = route.find_spelling(declaration)
     query = replace(
@@ -225,7 +227,7 @@ def _resolve_subject(components: Components, entry: TokenEntry | None, address: 
 
 
 def _add_policies(subject: _Subject, namespace: Namespace, proposed: dict[str, StoredPolicy]) -> _Subject:
-    """Return the subject with policies that replace or join those that it has in a namespace."""
+    """Return the subject with the proposed policies added to, or replacing, its policies in a namespace."""
     layers = {layer.namespace: layer for layer in subject.layers}
     layer = layers.get(namespace, _Layer(namespace))
     layers[namespace] = replace(layer, policies=layer.policies | proposed)
@@ -248,7 +250,7 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
         if not isinstance(text, str) or not name or name in IMMUTABLE:
             raise BadRequest("proposed_policies must map the names of writable policies to their texts")
         path = f"sys/policies/acl/{name}"
-        query = Query(_WRITE, path, {"policy": text}, spelling=components.router.find_spelling(path))
+        query = Query(_WRITE_OPERATIONS, path, {"policy": text}, spelling=components.router.find_spelling(path))
         if not is_allowed(caller_acl, query, Operation.UPDATE):
             raise deny_request(request)
         proposed[name] = StoredPolicy(name, decode_text(text))
@@ -290,8 +292,8 @@ def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozen
     query, declaration = target.query, target.declaration
     acl, explanation, namespace = _explain_layers(subject, query, caller_paths, now)
     operations = query.operations
-    if operations[0] in _WRITE and (declaration is None or declaration.exists is not None):
-        operations = _WRITE
+    if operations[0] in _WRITE_OPERATIONS and (declaration is None or declaration.exists is not None):
+        operations = _WRITE_OPERATIONS
     if subject.rejection is not None:
         explanation = Explanation(subject.rejection)
     if declaration is not None and not declaration.needs_policy:
@@ -304,9 +306,9 @@ def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozen
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
     hints = _build_hints(acl, target, decisions)
     if namespace != subject.namespace and (explanation.rules or explanation.suggested_rule):
-        where = "the root namespace" if namespace.is_root else f"the namespace {namespace.path}"
+        namespace_label = "the root namespace" if namespace.is_root else f"the namespace {namespace.path}"
         prefix = subject.namespace.path.removeprefix(namespace.path)
-        hints.append(f"The rules belong to {where}, where this path starts with {prefix}.")
+        hints.append(f"The rules belong to {namespace_label}, where this path starts with {prefix}.")
     home = subject.layers[0].namespace.path
     return {
         **describe_explanation(explanation),
@@ -319,7 +321,7 @@ def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozen
 
 
 def has_api_prefix(target: Target) -> bool:
-    """Return whether the path was copied from a URL with its `/v1/`, and is not that of a mount with this name."""
+    """Return whether the path was copied from a URL with its `/v1/`, and no mount is named `v1`."""
     return target.route is None and target.query.path.startswith("v1/")
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 TOKEN_SCAN_SECONDS_MAX: Final = 10.0
-"""Well below the timeouts of clients. After it, a policy counts as not held."""
+"""Well below client timeouts. If the scan times out, the policy is reported as having no holder."""
 
 _POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_policies", "value")
 """The fields in which the roles, users and mappings of auth methods name policies."""
@@ -43,7 +43,7 @@ class Holder(NamedTuple):
 
 
 async def is_policy_held(engine: "SystemEngine", request: Request, name: str) -> bool:
-    """Return whether a role, user, group, entity or service token names a policy. A glob matches misspellings too."""
+    """Return whether a role, user, group, entity or service token names a policy. Ignore globs, which match typos."""
     async with aclosing(iter_holders(engine, request, (name,), with_globs=False)) as holders:
         if await anext(holders, None) is not None:
             return True
@@ -60,7 +60,7 @@ async def is_policy_held(engine: "SystemEngine", request: Request, name: str) ->
 async def iter_holders(
     engine: "SystemEngine", request: Request, granting_policies: Collection[str], *, with_globs: bool = True
 ) -> AsyncGenerator[Holder, None]:
-    """Yield the roles, users, groups and entities that name a granting policy themselves."""
+    """Yield the roles, users, groups and entities to which one of `granting_policies` is directly attached."""
     if not (policy_names := frozenset(granting_policies)):
         return
     async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
@@ -85,7 +85,7 @@ async def iter_holders(
 def _list_role_policies(
     values: Mapping[str, Any], granting_policies: Collection[str], *, with_globs: bool
 ) -> tuple[str, ...]:
-    """Return the policies of a role's tokens. With a token role, the creator may choose just the granting ones."""
+    """Return the policies of a role's tokens. For a token role, add the granting policies that it allows."""
     names = [
         name.strip().lower()
         for value in (values.get(field) or () for field in _POLICY_FIELDS)

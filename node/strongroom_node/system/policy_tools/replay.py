@@ -72,7 +72,7 @@ SUPPLIED_REQUESTS_MAX: Final = 1000
 """Requests that a caller may supply in one call, so that every change among them fits into the response."""
 
 POLICY_SETS_MAX: Final = 256
-"""Compiled lists of policies that one request retains."""
+"""Maximum number of compiled policy sets that one request caches."""
 
 _OPERATIONS: Final = {
     WATCH: Operation.READ,
@@ -246,11 +246,11 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     for change in evaluation.rank_changes(limit):
         await engine.scans.wait_for_turn()
         changes.append(await evaluation.describe_change(*change))
-    unknown = [  # supplied requests arrive in many batches, and show the holders themselves
+    unknown_policies = [  # supplied requests arrive in many batches, and show the holders themselves
         {"name": name, "is_held": not has_explicit_requests and await is_policy_held(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
-    return query.respond(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown)
+    return query.respond(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)
 
 
 def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:

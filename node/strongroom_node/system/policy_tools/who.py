@@ -57,7 +57,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
         usage.warnings.append("This path needs no policy.")
     policies = await _load_matching_policies(engine, query)
     access_by_policy = {
-        name: access for name, policy in policies.items() if (access := _decide(engine, [policy], query))
+        name: access for name, policy in policies.items() if (access := _decide_access_now(engine, [policy], query))
     }
     callers = await _load_callers(usage, query, request.get("since"))
     by_usage_key = await _index_callers(usage, callers or {})
@@ -76,7 +76,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
                     "kind": holder.kind,
                     "path": holder.path,
                     "policies": sorted(policy.name for policy in holder_policies if policy.name in access_by_policy),
-                    "access": (_decide(engine, holder_policies, query, identity) or Access.OVERRIDDEN).value,
+                    "access": (_decide_access_now(engine, holder_policies, query, identity) or Access.OVERRIDDEN).value,
                     **_describe_total(total),
                 }
             )
@@ -104,7 +104,7 @@ async def list_policy_holders(engine: "SystemEngine", request: Request) -> Respo
     return Response(data={"holders": holders, "totals": totals})
 
 
-def _decide(
+def _decide_access_now(
     engine: "SystemEngine", policies: list[Policy], query: Query, identity: IdentityContext | None = None
 ) -> Access | None:
     return decide_access(policies, query, identity, engine.components.now())

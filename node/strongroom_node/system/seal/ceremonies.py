@@ -93,7 +93,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         is_authorized = await authorize_step(engine, request, family)
         seal_manager = engine.core.seal_manager
-        # Only the path that needs a token returns first keys. Vault's clients would also discard them on the other.
+        # Only the authenticated path creates the first recovery keys. On the other, Vault's clients would discard them.
         is_recovery_init = method == "POST" and request.relative == "rotate/recovery/init"
         if is_recovery_init and seal_manager.rekey_recovery.lacks_recovery_keys:
             await _require_sudo(engine, request)
@@ -131,21 +131,19 @@ def _declare_path(
 
 def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
     if "root" in endpoint:
-        description, rule = (
-            "root token generation",
-            OnSecondary.NO_REDIRECT,
-        )  # a secondary has a DR operation token instead
+        # A secondary has a DR operation token instead.
+        description, on_secondary = "root token generation", OnSecondary.NO_REDIRECT
     else:
-        description, rule = "replacing the key shares", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS
+        description, on_secondary = "replacing the key shares", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS
     return (
         _declare_path(
-            endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", rule, is_unauthenticated=True
+            endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", on_secondary, is_unauthenticated=True
         ),
         _declare_path(
             endpoint,
             _AUTHENTICATED_PATHS[endpoint],
             f"A step of {description}, for holders of a token.",
-            (rule & ~OnSecondary.REKEY_ACCESS) | OnSecondary.NO_REDIRECT,
+            (on_secondary & ~OnSecondary.REKEY_ACCESS) | OnSecondary.NO_REDIRECT,
             is_unauthenticated=False,
         ),
     )

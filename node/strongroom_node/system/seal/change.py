@@ -47,7 +47,7 @@ async def submit_key(engine: "SystemEngine", request: Request) -> Response:
 PATHS: Final = (
     Path(
         "seal-change/init",
-        fields={"skip_nodes": StringList("Ids of standby nodes that are down or sealed, and are not checked.")},
+        fields={"skip_nodes": StringList("IDs of standby nodes that are down or sealed, and are not checked.")},
         read=read_status,
         update=start_change,
         delete=cancel_change,

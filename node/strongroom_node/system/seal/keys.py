@@ -77,7 +77,7 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
         masked_token = base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
         token = bytes(left ^ right for left, right in zip(masked_token, otp.encode(), strict=True)).decode("ascii")
     except ValueError as error:
-        raise BadRequest("encoded_token and otp do not fit each other") from error
+        raise BadRequest("encoded_token and otp do not match") from error
     return Response(data={"token": token}, flat=True)
 
 
@@ -121,7 +121,7 @@ PATHS = (
         update=write_rotation_config,
         setting=True,
         on_secondary=OnSecondary.NO_REDIRECT,
-        help="Automatic rotation.",
+        help="Configure automatic rotation of the encryption key.",
     ),
     Path(
         "rotate/keyring",
@@ -136,7 +136,7 @@ PATHS = (
         read=read_rotation_config,
         update=write_rotation_config,
         on_secondary=OnSecondary.NO_REDIRECT,
-        help="Automatic rotation.",
+        help="Configure automatic rotation of the encryption key.",
     ),
     *(
         Path(

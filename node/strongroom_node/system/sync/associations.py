@@ -80,7 +80,7 @@ def _describe_status(association: Association) -> dict[str, str]:
 def _describe_association(components: Components, association: Association) -> dict[str, dict[str, str]]:
     """Describe an association as Vault does: one entry for the secret, or one for each of its keys."""
     mount = components.mounts.get_by_accessor(association.accessor)
-    shared = {
+    shared_fields = {
         "accessor": association.accessor,
         "mount": (mount.path if mount else association.mount_path).removesuffix("/"),
         "secret_name": association.path,
@@ -88,7 +88,7 @@ def _describe_association(components: Components, association: Association) -> d
     }
     entries = {}
     for name, key in association.names.items() or [("", "")]:
-        entry = shared | ({"external_name": name} if name else {}) | ({"sub_key": key} if key else {})
+        entry = shared_fields | ({"external_name": name} if name else {}) | ({"sub_key": key} if key else {})
         entries[f"{association.accessor}/{association.path}" + (f"/{key}" if key else "")] = entry
     return entries
 
@@ -186,8 +186,8 @@ async def remove_association(kind: DestinationType, engine: "SystemEngine", requ
     components, store, key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     mount_path, path = _parse_secret(request)
     require_destination(store, key)
-    trashed = (entry.mount for entry in components.mounts.trash.list_entries())
-    for mount in (components.mounts.get(mount_path), *(mount for mount in trashed if mount.path == mount_path)):
+    trashed_mounts = (entry.mount for entry in components.mounts.trash.list_entries())
+    for mount in (components.mounts.get(mount_path), *(mount for mount in trashed_mounts if mount.path == mount_path)):
         if mount is None:
             continue
         secret_id = build_secret_id(mount.accessor, path)
@@ -205,8 +205,8 @@ async def _await_delivery(components: Components, key: str, secret_id: str, befo
     """Wait briefly for the task, because Vault's clients expect the outcome in the response."""
 
     def get_current() -> Association:
-        removed = replace(before, status=SyncStatus.UNSYNCED, error="", updated=components.now())
-        return components.sync.get_association(key, secret_id) or removed
+        removed_association = replace(before, status=SyncStatus.UNSYNCED, error="", updated=components.now())
+        return components.sync.get_association(key, secret_id) or removed_association
 
     await wait_for_task(components, lambda: get_current().status is not SyncStatus.PENDING)
     association = get_current()

@@ -15,7 +15,7 @@ from strongroom_node.sync.store import SyncStore
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-_FORMAT: Final = 3
+_STORAGE_FORMAT_MIN: Final = 3
 _FIELDS: Final = {
     "disabled": Bool("Pause sync in all namespaces. Changes stay queued.", default=False, ignores_null=True),
     "queue_capacity": Int(
@@ -27,7 +27,7 @@ _FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": Str
 
 def require_upgraded_cluster(store: SyncStore) -> None:
     """Raise BadRequest while an older node could become active: its KV writes would never be synced."""
-    if not store.view.is_format_readable(_FORMAT):
+    if not store.view.is_format_readable(_STORAGE_FORMAT_MIN):
         raise BadRequest("secret sync needs every node of the cluster to be upgraded first")
 
 

@@ -69,7 +69,7 @@ def classify_error(error: Exception) -> tuple[SyncStatus, Backoff, str]:
 
 
 class DestinationSession:
-    """What the concurrent deliveries to one destination share. `retry_at` is set if the destination itself failed."""
+    """The shared state of concurrent deliveries to one destination. `retry_at` is set if the destination failed."""
 
     def __init__(self, engine: "SystemEngine", destination: Destination, owner: str) -> None:
         self.engine = engine
@@ -101,7 +101,7 @@ class Delivery:
         self._secret_id = secret_id
         self._is_removed = False
         self._should_retry = True
-        self._next_change = 0.0
+        self._next_change_time = 0.0
         """When the secret changes without a write: its version's deletion time, or its mount's expiry in the trash."""
 
     async def run(self) -> None:
@@ -128,15 +128,15 @@ class Delivery:
         mount = components.mounts.get_by_accessor(association.accessor)
         if mount is None:
             trashed = (entry for entry in components.mounts.trash.list_entries() if entry.expires > components.now())
-            self._next_change = next(
+            self._next_change_time = next(
                 (entry.expires for entry in trashed if entry.mount.accessor == association.accessor), 0.0
             )
-            self._is_removed = not self._next_change
+            self._is_removed = not self._next_change_time
             return {}
         engine = components.router.get_route(mount).engine
         if mount.tainted or not isinstance(engine, KVEngine):
             raise Unavailable("the mount is being disabled or moved")
-        body, self._next_change = read_current_version(engine, association.path)
+        body, self._next_change_time = read_current_version(engine, association.path)
         if body is None:
             return {}
         try:
@@ -164,13 +164,13 @@ class Delivery:
                     await self._delete(client, name)
             except (Unavailable, SystemRejected):
                 raise
-            except RequestError as error:  # one rejected key must not hold back the others
+            except RequestError as error:  # one rejected key must not block the others
                 rejection = rejection or error
         if rejection is not None:
             raise rejection
 
     async def _claim_names(self, copies: dict[str, SecretCopy], digests: dict[str, str]) -> tuple[list[str], list[str]]:
-        """Commit what is about to be sent. Return the names to write, and those to delete."""
+        """Commit the claims to the remote names. Return the names to write, and those to delete."""
         store, key, outdated = self._store, self._key, []
         with store.view.transaction() as tx:
             association = store.get_association(key, self._secret_id, tx)
@@ -216,7 +216,7 @@ class Delivery:
             _log.warning("remote secret has another owner; not deleted", destination=self._key, name=name)
         with self._store.view.transaction() as tx:
             if (association := self._store.get_association(self._key, self._secret_id, tx)) is not None:
-                names = {other: key for other, key in association.names.items() if other != name}
+                names = {other_name: key for other_name, key in association.names.items() if other_name != name}
                 self._store.put_association(tx, self._key, self._secret_id, replace(association, names=names))
                 self._store.put_remote(tx, self._key, name, None)
         await tx.commit()
@@ -234,12 +234,12 @@ class Delivery:
             elif self._is_removed:
                 store.put_association(tx, self._key, self._secret_id, None)
             else:
-                due = min(filter(None, (resend_at, self._next_change)), default=0.0)
+                due = min(filter(None, (resend_at, self._next_change_time)), default=0.0)
                 store.put_association(
                     tx, self._key, self._secret_id, replace(association, status=status, updated=now, due=due)
                 )
         await tx.commit()
-        self._count(status)
+        self._count_delivery(status)
         if planned.status is SyncStatus.PENDING:
             delay = self._components.metrics.summary("secrets_sync.delay", destination_type=self._destination.type)
             delay.observe(max(0.0, now - planned.updated) * 1000)
@@ -256,17 +256,17 @@ class Delivery:
             is_in_doubt = planned.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
             association = replace(association, error=message, failures=failures, is_sending=is_in_doubt, due=now)
             if association.changes == planned.changes:
-                due = min(filter(None, (retry_at if self._should_retry else 0.0, self._next_change)), default=0.0)
+                due = min(filter(None, (retry_at if self._should_retry else 0.0, self._next_change_time)), default=0.0)
                 association = replace(association, status=status, updated=now, due=due)
             store.put_association(tx, self._key, self._secret_id, association)
         await tx.commit()
         if isinstance(error, SystemUnreachable | SystemRejected):
             self._session.retry_at = min(retry_at, now + OUTAGE_BACKOFF.max_seconds)
         if status is not SyncStatus.PENDING:
-            self._count(status)
+            self._count_delivery(status)
             if message != planned.error:
                 _log.warning("secret not synced", destination=self._key, secret=self._secret_id, error=message)
 
-    def _count(self, status: SyncStatus) -> None:
+    def _count_delivery(self, status: SyncStatus) -> None:
         labels = {"destination_type": self._destination.type, "status": status.value}
         self._components.metrics.counter("secrets_sync.deliveries", **labels).add()

@@ -72,7 +72,7 @@ def require_not_purged(destination: Destination) -> None:
         raise BadRequest(f"the sync destination {destination.key} is being deleted")
 
 
-def _describe(destination: Destination) -> dict[str, Any]:
+def _describe_destination(destination: Destination) -> dict[str, Any]:
     fields = DESTINATION_TYPES[destination.type].fields
     details = {name: _MASK if fields[name].secret else value for name, value in destination.settings.items()}
     if "allowed_ports" in details:
@@ -88,7 +88,7 @@ def _describe(destination: Destination) -> dict[str, Any]:
     return data
 
 
-async def list_all(engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_destinations_by_type(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the types that have destinations, with their names."""
     keys, names = engine.components.sync.list_destinations(), dict[str, list[str]]()
     for key in keys:
@@ -101,14 +101,16 @@ async def list_all(engine: "SystemEngine", _request: Request) -> Response | None
     )
 
 
-async def list_type(kind: DestinationType, engine: "SystemEngine", _request: Request) -> Response | None:
+async def list_destinations_of_type(
+    kind: DestinationType, engine: "SystemEngine", _request: Request
+) -> Response | None:
     """List the destinations of one type."""
     names = engine.components.sync.view.list_page(f"destinations/{kind.name}")
     return Response(data={"keys": names, "total_destinations": len(names)}) if names else listing([])
 
 
 def destination_exists(kind: DestinationType, engine: "SystemEngine", request: Request) -> bool:
-    """Return whether a write is an update."""
+    """Return whether the destination exists, which makes a write an update."""
     return engine.components.sync.get_destination(f"{kind.name}/{request.get('name')}") is not None
 
 
@@ -117,7 +119,7 @@ async def read_destination(kind: DestinationType, engine: "SystemEngine", reques
     destination = engine.components.sync.get_destination(f"{kind.name}/{request.get('name')}")
     if destination is None:
         raise NotFound
-    return Response(data=_describe(destination))
+    return Response(data=_describe_destination(destination))
 
 
 def _apply_fields(
@@ -127,13 +129,13 @@ def _apply_fields(
     names = [name for name, field in kind.fields.items() if not isinstance(field, Placeholder)]
     settings = before.settings | {name: fields[name] for name in names if fields.get(name, _MASK) != _MASK}
     tags = before.tags | fields.get("custom_tags", {}) if is_patch else fields.get("custom_tags", before.tags)
-    removed = set(fields.get("tags_to_remove", ()))
+    removed_tags = set(fields.get("tags_to_remove", ()))
     after = replace(
         before,
         settings={name: value for name, value in settings.items() if value},
         template=fields.get("secret_name_template", before.template),
         granularity=fields.get("granularity", before.granularity) or SECRET_PATH,
-        tags={key: value for key, value in tags.items() if key not in removed},
+        tags={key: value for key, value in tags.items() if key not in removed_tags},
     )
     if len(after.tags) > kind.tags_max - 2:
         raise BadRequest(f"custom_tags: {kind.title} allows {kind.tags_max} tags, of which two are built in")
@@ -204,7 +206,7 @@ async def write_destination(
         else:
             store.start_sweep(tx, after, is_forced=current.is_sweep_forced)
     await tx.commit()
-    return Response(data=_describe(after))
+    return Response(data=_describe_destination(after))
 
 
 def _strip_progress(destination: Destination) -> Destination:
@@ -232,7 +234,7 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
         await engine.sync_clients.evict(key)
         return None
     warning = "the destination is deleted once its remote secrets are; read its associations for their status"
-    return Response(data=_describe(destination), warnings=[warning])
+    return Response(data=_describe_destination(destination), warnings=[warning])
 
 
 def _require_no_associations(store: SyncStore, tx: Transaction, key: str) -> None:
@@ -250,7 +252,9 @@ def _require_no_associations(store: SyncStore, tx: Transaction, key: str) -> Non
 def _declare_paths(kind: DestinationType) -> tuple[Path, Path]:
     return (
         Path(
-            f"sync/destinations/{kind.name}", list=partial(list_type, kind), help=f"List the {kind.title} destinations."
+            f"sync/destinations/{kind.name}",
+            list=partial(list_destinations_of_type, kind),
+            help=f"List the {kind.title} destinations.",
         ),
         Path(
             f"sync/destinations/{kind.name}/{{name}}",
@@ -268,6 +272,6 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, Path]:
 
 
 PATHS: Final = allow_in_namespaces(
-    Path("sync/destinations", list=list_all, help="List the sync destinations by type."),
+    Path("sync/destinations", list=list_destinations_by_type, help="List the sync destinations by type."),
     *(path for kind in DESTINATION_TYPES.values() for path in _declare_paths(kind)),
 )

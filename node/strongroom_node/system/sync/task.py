@@ -37,19 +37,19 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
                 store.continue_sweep(tx, key)
             await tx.commit()
             continue
-        due = [
+        due_secret_ids = [
             secret_id
             for due_time, secret_id in store.list_queue(key, CONCURRENT_DELIVERIES_MAX)
             if due_time <= now() + 0.001
         ]
-        if not due:
+        if not due_secret_ids:
             if await _requeue_entries_from_future(store, key, now()):
                 continue
             break
         if store.get_config().disabled and not destination.is_abandoned:
             return now() + PAUSED_POLL_SECONDS
         session = DestinationSession(engine, destination, compute_owner(engine, key))
-        deliveries = (Delivery(session, secret_id).run() for secret_id in due)
+        deliveries = (Delivery(session, secret_id).run() for secret_id in due_secret_ids)
         for outcome in await asyncio.gather(*deliveries, return_exceptions=True):
             if isinstance(outcome, BaseException):
                 raise outcome
@@ -64,7 +64,7 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
 
 
 async def _requeue_entries_from_future(store: SyncStore, key: str, now: float) -> bool:
-    """Make the first entries due whose times come from a clock that was ahead. Return whether there were any."""
+    """Requeue the first entries if a clock that ran ahead gave them future timestamps. Return whether any had one."""
     is_requeued = False
     with store.view.transaction() as tx:
         for _, secret_id in store.list_queue(key, BATCH_SIZE, tx):

@@ -83,7 +83,7 @@ class _LeaseScan:
         """
         components = self._engine.components
         leases, deadline = components.scope.view("lease/id/"), components.now() + DEADLINE_SECONDS
-        is_first = not self._after
+        is_first_page = not self._after
         while True:
             lease_ids = leases.walk("", self._after, SLICE_LEASES)
             await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
@@ -92,8 +92,8 @@ class _LeaseScan:
             if self._is_full or components.now() >= deadline:
                 cursor = encrypt_cursor(self._key, self._binding, Position(name=self._after))
                 page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
-                # Counting takes a pass over the keys, which a short page must not cost.
-                if is_first and (self._scanned_count >= LEASES_MAX or not self._is_full):
+                # Counting needs a pass over all keys, which is too expensive for a short page.
+                if is_first_page and (self._scanned_count >= LEASES_MAX or not self._is_full):
                     page["total"] = await count_keys(leases, "", IDLE_FACTOR)
                 return page
 
@@ -148,17 +148,17 @@ async def list_owners(engine: "SystemEngine", request: Request) -> Response:
     page = await (await _start_scan(engine, request)).run(count_lease)
     if not totals and any(page.values()):  # an empty list would become a 404, without these fields
         totals[Owner()] = OwnerTotals()
-    ordered = sorted(totals, key=lambda owner: (-totals[owner].paths.total(), owner))
+    sorted_owners = sorted(totals, key=lambda owner: (-totals[owner].paths.total(), owner))
     key_info: dict[str, Any] = {}
-    for start in range(0, len(ordered), SLICE_LEASES):
+    for start in range(0, len(sorted_owners), SLICE_LEASES):
         async with engine.scans.run_slice():
-            for owner in ordered[start : start + SLICE_LEASES]:
+            for owner in sorted_owners[start : start + SLICE_LEASES]:
                 key_info[owner.id] = describe_owner(engine.components, owner) | _describe_totals(totals[owner])
     return Response(data={"keys": list(key_info), "key_info": key_info, **page})
 
 
 def describe_owner(components: Components, owner: Owner) -> dict[str, Any]:
-    """Return the name of an owner, and what it is derived from."""
+    """Return an owner's display name, with the entity, auth mount and role that it is derived from."""
     entity = components.identity.get_entity(owner.entity_id) if owner.entity_id else None
     aliases = [] if entity is None else entity.aliases
     mount = components.mounts.get(owner.auth_mount)

@@ -41,7 +41,7 @@ async def list_usage(engine: "SystemEngine", request: Request) -> Response | Non
     return listing(list(key_info), key_info)
 
 
-async def list_limited(engine: "SystemEngine", request: Request) -> Response | None:
+async def list_children_with_limits(engine: "SystemEngine", request: Request) -> Response | None:
     """List the child namespaces that have limits."""
     after, limit = request.page
     names: list[str] = []
@@ -102,7 +102,12 @@ PATHS: Final = allow_in_namespaces(
         },
         help="Show the usage of this namespace with its descendants, or list that of each child.",
     ),
-    Path("quotas/namespace", fields=PAGE_FIELDS, list=list_limited, help="List the child namespaces that have limits."),
+    Path(
+        "quotas/namespace",
+        fields=PAGE_FIELDS,
+        list=list_children_with_limits,
+        help="List the child namespaces that have limits.",
+    ),
     Path(
         "quotas/namespace/{name}",
         fields={"name": Text("Name of the child namespace."), **_LIMITS},

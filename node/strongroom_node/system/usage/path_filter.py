@@ -39,7 +39,7 @@ class PathFilter:
         return self._get_access(path).is_listable
 
     def is_named_visible(self, path: str) -> bool:
-        """Return whether the caller may learn about a path that it has named, for which `read` is enough."""
+        """Return whether the caller may see a path that it supplied itself, for which `read` is enough."""
         access = self._get_access(path)
         return access.is_listable or access.is_readable
 
@@ -58,7 +58,7 @@ class PathFilter:
         return access
 
     def is_mount_visible(self, prefix: str) -> bool:
-        """Return whether the caller may see a path prefix that contains no name but that of its mount."""
+        """Return whether the caller may see a path prefix that reveals only the name of its mount."""
         route = self._find_route(prefix)
         if route is None:
             return not prefix or self._acl.has_mount_access(prefix)

@@ -1,4 +1,4 @@
-"""What the paths that query usage counters share: the period, its coverage, and the visibility of counters."""
+"""Shared logic of the paths that query usage counters: the period, its coverage, and the visibility of counters."""
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -65,7 +65,7 @@ class UsageQuery:
         self.warnings: list[str] = []
         self.since = 0.0
         self.counting_since = 0
-        """Since when every node has counted the requests of this namespace; 0 if not yet."""
+        """The time since which all nodes have counted this namespace's requests; 0 if some have not started."""
 
     async def start(self, seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
         """Flush the counters of all nodes, and select the last `seconds`. Raises BadRequest."""
@@ -78,7 +78,7 @@ class UsageQuery:
         self.counting_since = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
         self.since = self.engine.components.now() - seconds
         if not self.counting_since:
-            self.warnings.append("Counting has not begun on all nodes, so requests may be missing.")
+            self.warnings.append("Counting has not started on all nodes, so requests may be missing.")
         elif self.counting_since > self.since:
             self.warnings.append(
                 f"Counting began at {format_time(self.counting_since)}, so earlier requests are missing."

@@ -39,10 +39,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 LEASE_SCAN_SECONDS_MAX: Final = 30.0
-"""Half of the time after which clients give up. It covers about a million leases."""
+"""Half of the clients' default timeout. It covers about a million leases."""
 
 OWNERS_MAX: Final = 50_000
-"""Callers that a report tells apart; sorting them takes about 10 ms. Further ones count as unauthenticated."""
+"""Maximum distinct callers in a report; sorting them takes about 10 ms. Further ones count as unauthenticated."""
 
 STALE_DAYS_MAX: Final = 3650
 
@@ -149,14 +149,16 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
             raise BadRequest("there are too many leases to count now, and the first census is not complete yet")
         sizes, end = Tally(dict(latest.sizes)), latest.time
         warnings.append("There are too many leases to count now. Sizes are those of the latest census.")
-    previous = {} if baseline is None else dict(baseline.sizes)
+    baseline_sizes = {} if baseline is None else dict(baseline.sizes)
     groups = []
-    async for group in iter_in_slices(engine, {*previous, *dict(sizes.most_common(GROUPS_MAX))}):
+    async for group in iter_in_slices(engine, {*baseline_sizes, *dict(sizes.most_common(GROUPS_MAX))}):
         if _is_group_visible(query, group):
-            has_baseline = baseline is not None and (group in previous or len(previous) < GROUPS_MAX)
-            change = sizes[group] - previous.get(group, 0) if has_baseline else None
-            share = _describe_main_owner(engine, issued[group])
-            groups.append({"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **share})
+            has_baseline = baseline is not None and (group in baseline_sizes or len(baseline_sizes) < GROUPS_MAX)
+            change = sizes[group] - baseline_sizes.get(group, 0) if has_baseline else None
+            main_owner = _describe_main_owner(engine, issued[group])
+            groups.append(
+                {"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **main_owner}
+            )
     groups.sort(key=lambda group: (-(group["change"] or 0), -group["size"], group["kind"], group["path"]))
     period = {"from": baseline and format_time(baseline.time), "to": format_time(int(end))}
     series = {"series": await _sum_daily_sizes(query, sizes)} if request.get("daily") else {}
@@ -215,12 +217,12 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         last_read = get_last_read(SecretID(mount.accessor, name))
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current)
-        written = 0 if version is None else version.created // MICROSECONDS
+        write_time = 0 if version is None else version.created // MICROSECONDS
         arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # its earlier reads are not known
-        if last_read >= cutoff or max(written, arrival_time) >= query.since:
+        if last_read >= cutoff or max(write_time, arrival_time) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None
-        return {"path": mount.path + name, "updated_time": format_time(written), "last_read": last_read_day}
+        return {"path": mount.path + name, "updated_time": format_time(write_time), "last_read": last_read_day}
 
     if (overflow := get_last_read(OVERFLOW)) >= cutoff:
         query.warnings.append(

@@ -161,7 +161,7 @@ async def test_usage_history_starts_only_when_every_node_tracks_usage(node, monk
         await write_secrets(node, "db")
         response = await report(node, "stale")
     assert response.data["counting_began"] is None
-    assert "not begun on all nodes" in response.warnings[0]
+    assert "not started on all nodes" in response.warnings[0]
     assert (await report(node, "stale")).data["counting_began"]
 
 
