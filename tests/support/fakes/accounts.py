@@ -12,7 +12,7 @@ class FakeAccounts(LoopbackServer):
     """Exchanges requests and responses as JSON lines over persistent connections."""
 
     def __init__(self):
-        super().__init__(self._serve)
+        super().__init__(self._handle_commands)
         self.accounts = {}  # password and group, by name
         self.may_respond = asyncio.Event()
         self.may_respond.set()
@@ -23,7 +23,7 @@ class FakeAccounts(LoopbackServer):
             while self.connections:
                 await asyncio.sleep(0.01)
 
-    async def _serve(self, reader, writer):
+    async def _handle_commands(self, reader, writer):
         while line := await reader.readline():
             response = {"error": self._execute(**msgspec.json.decode(line))}
             await self.may_respond.wait()
