@@ -32,7 +32,7 @@ class FileOptions:
     user: str = ""
     group: str = ""
     keeps_owner: bool = False
-    """Whether an unset user or group keeps that of the existing file. Its creator can then read the new contents."""
+    """Whether an unset user or group is inherited from the existing file, whose creator can then read the new one."""
     backup: bool = False
     create_directories: bool = True
 
@@ -108,23 +108,23 @@ def _is_id(text: str) -> bool:
 
 @contextmanager
 def _stage_file(
-    path: Path, contents: bytes, mode: int, inherited: os.stat_result | None, owner: tuple[int, int]
+    path: Path, contents: bytes, mode: int, previous_status: os.stat_result | None, owner: tuple[int, int]
 ) -> Iterator[None]:
     """Write a temporary file, and rename it to `path` if the block succeeds."""
-    temporary = _choose_temporary_path(path)
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    temporary_path = _choose_temporary_path(path)
+    descriptor = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
         with os.fdopen(descriptor, "wb") as file:
             file.write(contents)
             file.flush()
-            _set_owner(descriptor, inherited, *owner)
+            _set_owner(descriptor, previous_status, *owner)
             os.fchmod(descriptor, mode)  # after chown, which clears the setuid and setgid bits
             os.fsync(descriptor)
         yield
-        temporary.replace(path)
+        temporary_path.replace(path)
     except BaseException:
         with suppress(OSError):
-            temporary.unlink()
+            temporary_path.unlink()
         raise
     with suppress(OSError):  # not every file system can sync a directory, and the file is in place either way
         sync_directory(path.parent)
@@ -162,9 +162,9 @@ def _has_contents(path: Path, status: os.stat_result, contents: bytes) -> bool:
 def _set_owner(descriptor: int, existing: os.stat_result | None, uid: int, gid: int) -> None:
     """Set the configured owner, which must succeed. Keep the existing owner otherwise, as far as it is permitted."""
     if existing is not None:
-        for inherited in ((-1, existing.st_gid if gid < 0 else -1), (existing.st_uid if uid < 0 else -1, -1)):
+        for inherited_ids in ((-1, existing.st_gid if gid < 0 else -1), (existing.st_uid if uid < 0 else -1, -1)):
             with suppress(OSError):
-                os.fchown(descriptor, *inherited)
+                os.fchown(descriptor, *inherited_ids)
     if (uid, gid) != (-1, -1):
         os.fchown(descriptor, uid, gid)
 

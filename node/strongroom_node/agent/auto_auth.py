@@ -1,4 +1,4 @@
-"""Auto-auth: runs the client's token renewer with the configured method, and reports what it does."""
+"""Auto-auth: runs the client's token renewer with the configured method, and reports logins and failures."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.login_methods import build_login_method, get_read_period, list_credential_files
 from strongroom_node.agent.runtime import Runtime
 
-_Version = tuple[int, int, int]
+_FileVersion = tuple[int, int, int]
 """A file's inode, size and modification time."""
 
 _log: Final = structlog.get_logger("agent.auth")
@@ -89,7 +89,7 @@ class AutoAuth:
         else:
             _log.warning("token renewal failed", error=describe_error(error))
 
-    async def _watch_credentials(self, files: list[str], versions: dict[str, _Version]) -> None:
+    async def _watch_credentials(self, files: list[str], versions: dict[str, _FileVersion]) -> None:
         """Log in when a credential file is replaced: while logins fail, or always if so configured.
 
         Without this, a new secret ID would wait for the backoff, which grows to five minutes.
@@ -106,7 +106,7 @@ class AutoAuth:
             versions = current
 
 
-def _stat_files(files: list[str]) -> dict[str, _Version]:
+def _stat_files(files: list[str]) -> dict[str, _FileVersion]:
     versions = {}
     for path in files:
         with suppress(OSError):

@@ -87,7 +87,7 @@ class DependencyStore:
             self._entries[dependency].outdated.set()
 
     def discard(self, dependency: Dependency) -> None:
-        """Withdraw a value that a template cannot use, and fetch it again."""
+        """Evict a value that a template cannot use, and fetch it again."""
         self.values.pop(dependency, None)
         self.refresh(dependency)
 
@@ -103,7 +103,7 @@ class DependencyStore:
                 await self._has_new_entries.wait()
                 self._has_new_entries.clear()
                 for entry in self._entries.values():
-                    entry.task = entry.task or tasks.create_task(self._track(entry))
+                    entry.task = entry.task or tasks.create_task(self._keep_fresh(entry))
 
     def _handle_login(self) -> None:
         """Repeat the writes whose results expire with the old token, and retry what failed with that token."""
@@ -111,7 +111,7 @@ class DependencyStore:
             if entry.failures or (entry.fetch_result is not None and entry.fetch_result.expires_with_token):
                 entry.outdated.set()
 
-    async def _track(self, entry: _Entry) -> None:
+    async def _keep_fresh(self, entry: _Entry) -> None:
         try:
             while True:
                 token = await self._auth.wait_for_token()
@@ -131,7 +131,7 @@ class DependencyStore:
                 is_leased = fetch_result.refresh.kind == "lease"
                 if (is_leased or fetch_result.expires_with_token) and token != self._auth.renewer.token:
                     continue  # it expires with the previous token
-                await (self._hold_lease if is_leased else self._wait_until_due)(entry, fetch_result)
+                await (self._renew_lease_until_replaced if is_leased else self._wait_until_due)(entry, fetch_result)
         finally:
             entry.stop_watching()
 
@@ -167,9 +167,9 @@ class DependencyStore:
             if fetch_result.refresh.kind != "poll" or entry.subscription is None or not entry.subscription.is_watched:
                 return
 
-    async def _hold_lease(self, entry: _Entry, fetch_result: FetchResult) -> None:
+    async def _renew_lease_until_replaced(self, entry: _Entry, fetch_result: FetchResult) -> None:
         entry.stop_watching()
-        earliest = self._clock.monotonic() + min(LEASE_INTERVAL_SECONDS_MIN, fetch_result.refresh.delay / 2)
+        earliest_refetch_at = self._clock.monotonic() + min(LEASE_INTERVAL_SECONDS_MIN, fetch_result.refresh.delay / 2)
         renewer = LeaseRenewer(
             self._session,
             fetch_result.envelope.lease_id,
@@ -182,7 +182,7 @@ class DependencyStore:
         reason = await renewer.run()
         entry.expires_at = renewer.lifetime.expires_at
         _log.info("replacing a leased secret", secret=str(entry.dependency), reason=reason.value)
-        if (seconds := earliest - self._clock.monotonic()) > 0:
+        if (seconds := earliest_refetch_at - self._clock.monotonic()) > 0:
             await self._clock.sleep(seconds)
 
     def _record_failure(self, entry: _Entry, error: Exception) -> float:

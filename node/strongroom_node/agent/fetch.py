@@ -32,7 +32,7 @@ from strongroom_node.agent.template.local import load_local
 FILE_POLL_SECONDS: Final = 2.0
 """The interval at which Vault's agent checks the files that templates read."""
 
-_NEVER: Final = Refresh("expire", math.inf)
+_NEVER_REFRESH: Final = Refresh("expire", math.inf)
 _NO_ENVELOPE: Final = parse_envelope({})
 
 _log: Final = structlog.get_logger("agent.secret")
@@ -62,7 +62,7 @@ class Fetcher:
 
     def __init__(self, runtime: Runtime, session: Session) -> None:
         self._runtime = runtime
-        # Otherwise each retry of a controlled request would add another one for the approvers.
+        # Otherwise each retry would create another control group request for the approvers.
         self._session = session.with_approval(on_pending=_log_pending_request)
 
     async def find_api_path(self, dependency: Dependency) -> str:
@@ -103,7 +103,7 @@ class Fetcher:
         fetch_result = self._parse(await self._session.request("PUT", path, body, token=token))
         # Repeating a KV write would only add versions, and overwrite what others wrote since.
         if mount.type in ("kv", "generic"):
-            return replace(fetch_result, refresh=_NEVER)
+            return replace(fetch_result, refresh=_NEVER_REFRESH)
         auth = fetch_result.envelope.auth or {}
         return replace(
             fetch_result, expires_with_token=mount.type == "cubbyhole" or (bool(auth) and not auth.get("orphan"))
@@ -127,28 +127,30 @@ class Fetcher:
 
         clock = self._runtime.clock
         try:
-            bundle = await asyncio.to_thread(restore_certificate, dependency.destinations, self._hash(dependency))
+            bundle = await asyncio.to_thread(
+                restore_certificate, dependency.destinations, self._hash_request(dependency)
+            )
         except NotReusable as error:
             reason = str(error)
         else:
             renew_at = compute_certificate_renewal(bundle.not_before, bundle.not_after, clock.random())
             if renew_at > clock.time():
-                return FetchResult(bundle, _NEVER, renew_at=renew_at)
+                return FetchResult(bundle, _NEVER_REFRESH, renew_at=renew_at)
             reason = "it is due for renewal"
         if reason:
             _log.info("issuing a new certificate", secret=str(dependency), reason=reason)
         return None
 
-    def _hash(self, request: PKICertificate) -> str:
+    def _hash_request(self, request: PKICertificate) -> str:
         settings = self._session.settings
         description = json.dumps([settings.address, settings.namespace, request.path, request.data])
         return hashlib.sha256(description.encode()).hexdigest()
 
     async def _issue_certificate(self, request: PKICertificate, token: str) -> FetchResult:
-        from strongroom_node.agent.template.certificates import bundle_from_secret  # noqa: PLC0415
+        from strongroom_node.agent.template.certificates import parse_secret_bundle  # noqa: PLC0415
 
         response = await self._session.request("PUT", request.path, dict(request.data), token=token)
-        bundle = replace(bundle_from_secret(_parse_secret(response)), request_digest=self._hash(request))
+        bundle = replace(parse_secret_bundle(_parse_secret(response)), request_digest=self._hash_request(request))
         if not bundle.certificate and not bundle.ca:
             raise ResponseInvalid("the response contains no certificate in PEM format")
         clock = self._runtime.clock
@@ -156,13 +158,13 @@ class Fetcher:
             return FetchResult(bundle, self._plan_poll())
         # From now and not from `not_before`, which is backdated and would make a short certificate due at once.
         renew_at = compute_certificate_renewal(clock.time(), bundle.not_after, clock.random())
-        return FetchResult(bundle, _NEVER, renew_at=renew_at)
+        return FetchResult(bundle, _NEVER_REFRESH, renew_at=renew_at)
 
     async def _load_local(self, dependency: LocalDependency) -> FetchResult:
         value = await asyncio.to_thread(load_local, dependency)
         if isinstance(dependency, FileContents):
             return FetchResult(value, Refresh("poll", FILE_POLL_SECONDS))
-        return FetchResult(value, _NEVER if isinstance(dependency, PluginOutput) else self._plan_poll())
+        return FetchResult(value, _NEVER_REFRESH if isinstance(dependency, PluginOutput) else self._plan_poll())
 
     def _parse(self, response: Response) -> FetchResult:
         envelope, clock = parse_envelope(response.json()), self._runtime.clock

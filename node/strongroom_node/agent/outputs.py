@@ -23,7 +23,9 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
     `is_repeat` means that this result has been written before, and is written again only to restore modified files.
     """
     files = [
-        _prepare_write(write, is_repeat=is_repeat) for write in merge_writes(result.writes) if not _would_erase(write)
+        _prepare_write(write, is_repeat=is_repeat)
+        for write in merge_writes(result.writes)
+        if not _would_erase_private_key(write)
     ]
     if config.destination:
         options = FileOptions(
@@ -57,7 +59,7 @@ def _write_certificate_record(config: TemplateConfig, result: Result, *, is_firs
             replace_file(path, record, options)
         else:
             path.unlink(missing_ok=True)
-    except OSError as error:  # the application needs its certificate more than the next start needs the record
+    except OSError as error:  # not fatal: the certificate must still be written
         if not is_repeat:
             _log.warning(
                 "cannot record a certificate, so a restart issues a new one",
@@ -78,8 +80,8 @@ def merge_writes(writes: Iterable[FileWrite]) -> list[FileWrite]:
     return list(by_path.values())
 
 
-def _would_erase(write: FileWrite) -> bool:
-    """Detect an empty write over a private key: `.Key` is empty if `pkiCert` has a CSR signed."""
+def _would_erase_private_key(write: FileWrite) -> bool:
+    """Detect an empty write over a private key: `.Key` is empty if `pkiCert` signs a CSR."""
     if write.contents:
         return False
     try:

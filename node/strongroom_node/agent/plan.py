@@ -52,7 +52,7 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         notices.append("telemetry: metrics are not pushed; read them from a listener instead")
     if settings.skip_verify:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
-    notices += _find_unmatched_denials(config)
+    notices += _find_unmatched_denylist_patterns(config)
     notices += [
         f"{template.config.source} is UTF-16, so it is copied without being rendered; save it as UTF-8"
         for template in templates
@@ -65,7 +65,7 @@ def _is_utf16(source: bytes) -> bool:
     return source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"{\0{" in source
 
 
-def _find_unmatched_denials(config: AgentConfig) -> list[str]:
+def _find_unmatched_denylist_patterns(config: AgentConfig) -> list[str]:
     return [
         f'{template.location}: "{pattern}" in function_denylist matches no function that can be disabled'
         for template in (*config.templates, *config.env_templates)

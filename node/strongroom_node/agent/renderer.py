@@ -19,8 +19,8 @@ from strongroom_node.agent.schedule import DEFAULT_WAIT, Burst, extend_burst
 from strongroom_node.agent.template import Dependency, Inputs, PluginOutput, Result, TemplateError
 from strongroom_node.agent.template_source import LoadedTemplate, locate_error
 
-ROUNDS_MAX: Final = 16
-"""How often an evaluation may discover new dependencies in a row. A path that contains the time would never settle."""
+DISCOVERY_ROUNDS_MAX: Final = 16
+"""Consecutive evaluations that may discover new dependencies. A path that contains the time would never converge."""
 
 _log = structlog.get_logger("agent.template")
 
@@ -31,8 +31,8 @@ class _Job:
 
     loaded_template: LoadedTemplate
     needs_evaluation: bool = True
-    used: frozenset[Dependency] = frozenset()
-    rounds: int = 0
+    dependencies: frozenset[Dependency] = frozenset()
+    discovery_rounds: int = 0
     result: Result | None = field(default=None, repr=False)
     """The latest evaluation, if it was complete."""
     delivered: Result | None = field(default=None, repr=False)
@@ -78,7 +78,7 @@ class Renderer:
         for loaded_template in templates:
             job = previous.pop(loaded_template.config.name, None) or _Job(loaded_template)
             job.needs_evaluation |= job.loaded_template != loaded_template
-            job.loaded_template, job.write_at, job.rounds = loaded_template, 0.0, 0
+            job.loaded_template, job.write_at, job.discovery_rounds = loaded_template, 0.0, 0
             self._jobs.append(job)
         for name in previous:
             self._runtime.metrics.remove_gauge("template.stale", template=name)
@@ -91,7 +91,7 @@ class Renderer:
             for job in self._jobs:
                 if job.needs_evaluation:
                     self._evaluate(job)
-            self._store.retain({dependency for job in self._jobs for dependency in job.used})
+            self._store.retain({dependency for job in self._jobs for dependency in job.dependencies})
             now = self._runtime.clock.monotonic()
             await self._deliver([job for job, deadline in self._list_deadlines() if deadline <= now])
             self._publish_state()
@@ -100,11 +100,11 @@ class Renderer:
 
     def _handle_change(self, dependency: Dependency) -> None:
         for job in self._jobs:
-            if dependency not in job.used:
+            if dependency not in job.dependencies:
                 continue
             job.needs_evaluation = True
             if job.result is not None and not isinstance(dependency, PluginOutput):
-                for plugin in job.used:
+                for plugin in job.dependencies:
                     if isinstance(plugin, PluginOutput):
                         self._store.refresh(plugin)
         self._wake.set()
@@ -116,23 +116,23 @@ class Renderer:
             result = job.loaded_template.template.evaluate(self._store.values, inputs)
         except TemplateError as error:
             # The old output stays in use, so its leases must stay valid.
-            job.used = frozenset(cast("tuple[Dependency, ...]", error.used)).union(
+            job.dependencies = frozenset(cast("tuple[Dependency, ...]", error.used)).union(
                 job.delivered.used if job.delivered else ()
             )
-            job.rounds = 0
+            job.discovery_rounds = 0
             self._fail(job, locate_error(job.loaded_template.config, error))
             return
         for request in result.lost_keys:
             _log.info("issuing a new certificate", secret=str(request), reason="no file holds its private key")
             self._store.discard(request)
         if result.missing:
-            job.rounds += not job.used.issuperset(result.missing)
-            if job.rounds > ROUNDS_MAX:
-                self._fail(job, f"the template still needs new secrets after {ROUNDS_MAX} evaluations")
+            job.discovery_rounds += not job.dependencies.issuperset(result.missing)
+            if job.discovery_rounds > DISCOVERY_ROUNDS_MAX:
+                self._fail(job, f"the template still needs new secrets after {DISCOVERY_ROUNDS_MAX} evaluations")
             else:
-                job.used = job.used.union(result.used)
+                job.dependencies = job.dependencies.union(result.used)
             return
-        job.used, job.rounds = frozenset(result.used), 0
+        job.dependencies, job.discovery_rounds = frozenset(result.used), 0
         if job.loaded_template.config.variable and b"\0" in result.output:
             self._fail(job, "an environment variable cannot contain a NUL character")
             return
@@ -142,26 +142,28 @@ class Renderer:
     def _list_deadlines(self) -> list[tuple[_Job, float]]:
         """Return when to deliver each complete result.
 
-        Templates without `wait` share one quiet period, so that a certificate and its key are written together and
+        Templates without `wait` share one debounce period, so that a certificate and its key are written together and
         their command runs once.
         """
-        ready = [job for job in self._jobs if job.result is not None and not job.needs_evaluation]
-        bursts = [job.burst for job in ready if job.burst is not None and job.loaded_template.config.wait is None]
-        shared = Burst(min(b.first for b in bursts), max(b.latest for b in bursts)) if bursts else None
+        ready_jobs = [job for job in self._jobs if job.result is not None and not job.needs_evaluation]
+        bursts = [job.burst for job in ready_jobs if job.burst is not None and job.loaded_template.config.wait is None]
+        shared_burst = (
+            Burst(min(burst.first for burst in bursts), max(burst.latest for burst in bursts)) if bursts else None
+        )
         deadlines = []
-        for job in ready:
+        for job in ready_jobs:
             wait = job.loaded_template.config.wait
             if job.burst is None:
                 deadlines.append((job, job.write_at))
             elif wait is None or self._runtime.config.exit_after_auth:
-                deadlines.append((job, (shared or job.burst).compute_deadline(DEFAULT_WAIT)))
+                deadlines.append((job, (shared_burst or job.burst).compute_deadline(DEFAULT_WAIT)))
             else:
                 deadlines.append((job, job.burst.compute_deadline(wait)))
         return deadlines
 
     async def _deliver(self, jobs: list[_Job]) -> None:
-        changed = [job for job in jobs if await self._write(job)]
-        for job in changed:
+        changed_jobs = [job for job in jobs if await self._write(job)]
+        for job in changed_jobs:
             self._runtime.metrics.increment("template.rendered")
             _log.info("template rendered", template=job.name)
             if job.loaded_template.config.command is not None:
@@ -174,7 +176,7 @@ class Renderer:
         for reason in result.missing_values:
             _log.warning("the output contains <no value>", template=job.name, reason=reason)
         for request in result.unpaired_keys:
-            if not any(request in other.used for other in self._jobs if other is not job):
+            if not any(request in other.dependencies for other in self._jobs if other is not job):
                 _log.warning(
                     "the private key from pkiCert matches no certificate of another template; "
                     "call pkiCert once, and write the second file with writeToFile",
@@ -222,7 +224,7 @@ class Renderer:
 
     def _publish_state(self) -> None:
         for job in self._jobs:
-            is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.used)
+            is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.dependencies)
             self._runtime.metrics.set_gauge("template.stale", int(is_stale), template=job.name)
         if all(job.delivered is not None for job in self._jobs):
             self.complete.set()

@@ -40,7 +40,7 @@ def run(plan: AgentPlan, options: AgentOptions) -> int:
 async def _serve(plan: AgentPlan, options: AgentOptions, log: ServerLog) -> int:
     log.capture_loop_exceptions(asyncio.get_running_loop())
     agent = Agent(plan, options, SystemClock())
-    _handle_signals(agent, log)  # before the PID file invites signals
+    _handle_signals(agent, log)  # before the PID file exists, so that no signal is missed
     pid_file = PidFile(plan.config.pid_file)
     try:
         pid_file.write()

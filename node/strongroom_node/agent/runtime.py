@@ -11,7 +11,7 @@ from strongroom_node.agent.metrics import AgentMetrics
 
 @dataclass(slots=True)
 class Runtime:
-    """A reload replaces `config`, so read it when it is needed."""
+    """The agent's shared state. A reload replaces `config`, so do not cache it."""
 
     config: AgentConfig
     clock: Clock

@@ -11,12 +11,12 @@ from strongroom_client.response import ResponseEnvelope
 from strongroom_node.agent.config.schema import TemplateSettings, Wait
 
 DEFAULT_WAIT: Final = Wait(0.1, 0.5)
-"""Secrets that change together reach their files together, and a stream of changes cannot hold a file back."""
+"""The default debounce: simultaneous changes are written together, and constant changes cannot delay a file forever."""
 DELAY_SECONDS_MIN: Final = 0.25
 """Keeps a secret with a TTL near zero from being fetched in a tight loop."""
 CERTIFICATE_THRESHOLD: Final = 0.9
 _POLL_THRESHOLD: Final = 0.9
-_SPREAD: Final = 0.05
+_JITTER_FRACTION: Final = 0.05
 _FRACTION_MAX: Final = 0.99
 _ROTATION_MARGIN_SECONDS: Final = 1.0
 _LIFETIME_FIELDS: Final = {
@@ -47,13 +47,13 @@ def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time
     if secret.lease_id and secret.lease_duration > 0:
         return Refresh("lease", secret.lease_duration)
     if token_ttl := _get_seconds(secret.auth or {}, "lease_duration"):
-        return Refresh("expire", _scale(token_ttl, threshold, jitter))
+        return Refresh("expire", _compute_jittered_delay(token_ttl, threshold, jitter))
     if "certificate" in data and (expiration := _get_seconds(data, "expiration")) > unix_time:
-        return Refresh("expire", _scale(expiration - unix_time, threshold, jitter))
+        return Refresh("expire", _compute_jittered_delay(expiration - unix_time, threshold, jitter))
     if ("rotation_period" in data or "rotation_schedule" in data) and _is_number(data.get("ttl")):
         return Refresh("expire", _get_seconds(data, "ttl") + _ROTATION_MARGIN_SECONDS)
     if not secret.lease_duration and (lifetime := _find_lifetime(data)):  # in KV, these names could mean anything
-        return Refresh("expire", _scale(lifetime, threshold, jitter))
+        return Refresh("expire", _compute_jittered_delay(lifetime, threshold, jitter))
     # KV version 1 reports a secret's `ttl` field as a lease duration without a lease.
     interval = settings.static_secret_render_interval
     return Refresh("poll", compute_poll_delay(min(interval, secret.lease_duration or interval), jitter))
@@ -71,16 +71,16 @@ def _find_lifetime(data: Mapping[str, Any]) -> float:
 
 def compute_poll_delay(interval: float, jitter: float) -> float:
     """Return 0.85 to 0.95 of the polling interval."""
-    return _scale(interval, _POLL_THRESHOLD, jitter)
+    return _compute_jittered_delay(interval, _POLL_THRESHOLD, jitter)
 
 
 def compute_certificate_renewal(valid_from: float, not_after: float, jitter: float) -> float:
     """Return the Unix time at which to replace a certificate: at 0.85 to 0.95 of its lifetime."""
-    return valid_from + _scale(not_after - valid_from, CERTIFICATE_THRESHOLD, jitter)
+    return valid_from + _compute_jittered_delay(not_after - valid_from, CERTIFICATE_THRESHOLD, jitter)
 
 
-def _scale(seconds: float, threshold: float, jitter: float) -> float:
-    fraction = min(threshold + _SPREAD * (2 * jitter - 1), _FRACTION_MAX)
+def _compute_jittered_delay(seconds: float, threshold: float, jitter: float) -> float:
+    fraction = min(threshold + _JITTER_FRACTION * (2 * jitter - 1), _FRACTION_MAX)
     return max(seconds * fraction, DELAY_SECONDS_MIN)
 
 
@@ -96,7 +96,7 @@ def _get_seconds(data: Mapping[str, Any], name: str) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Burst:
-    """A run of changes that has not been acted on: the times of its first and its latest change."""
+    """A series of changes that is being debounced: the times of its first and its latest change."""
 
     first: float
     latest: float

@@ -49,7 +49,7 @@ class Agent:
         self._components: list[_Component] = []
         """Each runs as a task until the agent stops."""
         self._exit_conditions: list[asyncio.Event] = []
-        """What `exit_after_auth` waits for, in order."""
+        """The events that `exit_after_auth` waits for, in order."""
         self._stopped = asyncio.Event()
         self._exit_code = 0
         try:
@@ -121,7 +121,7 @@ class Agent:
                 for task in tasks:
                     task.cancel()
         except BaseExceptionGroup as errors:
-            raise _find_first(errors) from None
+            raise _find_first_exception(errors) from None
         finally:
             if self._proxy is not None:
                 self._proxy.close()
@@ -172,7 +172,7 @@ class Agent:
                 self._stopped.set()
 
 
-def _find_first(error: BaseException) -> BaseException:
+def _find_first_exception(error: BaseException) -> BaseException:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return error

@@ -71,7 +71,7 @@ class Sink:
                 await self._has_new_token.wait()
 
     async def _write(self) -> None:
-        if self._contents is None:  # a retry reuses them, so that it does not create another wrapping token
+        if self._contents is None:  # a retry reuses the contents, so that it does not create another wrapping token
             encryptor = self._load_encryptor()
             token = await self._build_token()
             self._contents = token if encryptor is None else encryptor.encrypt(token, self._config.aad.encode())

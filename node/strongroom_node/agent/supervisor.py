@@ -101,7 +101,7 @@ class Supervisor:
             await self._runtime.wait_until(self._wake, deadline)
 
     async def _stop_child(self, exit_task: asyncio.Task[int]) -> None:
-        """Send the stop signal, then SIGKILL after the timeout. A cancellation takes effect once the child is gone."""
+        """Send the stop signal, then SIGKILL after the timeout. A cancellation waits for the child's exit."""
         deadline = self._runtime.clock.monotonic() + STOP_TIMEOUT_SECONDS
         self.forward_signal(self._config.restart_stop_signal)
         try:
@@ -121,7 +121,7 @@ class Supervisor:
 
 
 def _build_traps(stop_signal: signal.Signals) -> str:
-    """Return the commands that make a shell outlive the signals for its program, and exit only after that program.
+    """Return the commands that make a shell survive forwarded signals, and exit only after its program.
 
     Otherwise SIGUSR1 would kill the shell, and a restart would not wait for the old program.
     """

@@ -1,4 +1,7 @@
-"""This node's feed of events: it reads each event once for all subscriptions, and gives them turns to send."""
+"""This node's feed of events: it reads each event once for all subscriptions, and schedules their sending.
+
+A *turn* is a time slice in which one subscription sends its events.
+"""
 
 import asyncio
 import time
@@ -17,7 +20,7 @@ TICK_SECONDS: Final = 1.0
 """How often every subscription gets a turn without new events, in which it checks its token."""
 
 CACHED_EVENTS_MAX: Final = 1024
-_READ_EVENTS: Final = 16
+_READ_BATCH_EVENTS: Final = 16
 
 
 class FeedEnded(Exception):
@@ -33,23 +36,23 @@ class CachedEvent:
 
 
 class EventFeed:
-    """Serves the subscriptions of the core process while `run` runs. None has a queue: each has only its position."""
+    """Serves the subscriptions of the core process while `run` runs. Each has a log position instead of a queue."""
 
     def __init__(self, log: EventLog, get_cluster_id: Callable[[], str]) -> None:
         self.log = log
         self.get_cluster_id = get_cluster_id
         self.generation = 0
-        """Counts the times that all subscriptions were ended."""
+        """Incremented whenever all subscriptions are closed."""
         self.tick_count = 0
         self._end_reason = SEALED
         self._start_recording: Callable[[], Awaitable[None]] | None = None
         """None while subscriptions are rejected."""
-        self._successors: OrderedDict[str, CachedEvent] = OrderedDict()
+        self._next_event_by_position: OrderedDict[str, CachedEvent] = OrderedDict()
         self._waiters: set[asyncio.Future[float]] = set()
-        self._idle: dict[asyncio.Future[float], TurnRequest] = {}
+        self._idle_waiters: dict[asyncio.Future[float], TurnRequest] = {}
         """The waiters that had processed every event. The others are in `_turns`."""
         self._turns = TurnQueue()
-        self._noticed_position = ""
+        self._last_seen_position = ""
         self._wakeup = asyncio.Event()
 
     async def prepare_subscription(self) -> None:
@@ -61,24 +64,27 @@ class EventFeed:
 
     def get_next(self, position: str) -> CachedEvent | None:
         """Return the event after a position, or None if there is none yet. Raises EventsLost."""
-        if position not in self._successors and position != self.log.get_position():
+        if position not in self._next_event_by_position and position != self.log.get_position():
             previous = position
-            for logged in self.log.read_after(position, _READ_EVENTS):
-                self._successors.setdefault(previous, CachedEvent(logged))
+            for logged in self.log.read_after(position, _READ_BATCH_EVENTS):
+                self._next_event_by_position.setdefault(previous, CachedEvent(logged))
                 previous = logged.event.id
-            cached = self._successors.get(position)
-            while len(self._successors) > CACHED_EVENTS_MAX:
-                self._successors.popitem(last=False)
+            cached = self._next_event_by_position.get(position)
+            while len(self._next_event_by_position) > CACHED_EVENTS_MAX:
+                self._next_event_by_position.popitem(last=False)
             return cached
-        return self._successors.get(position)
+        return self._next_event_by_position.get(position)
 
     async def wait_for_turn(self, position: str, generation: int, tenant: str, previous_turn_seconds: float) -> float:
-        """Wait for a turn after the next event or tick, and return its seconds. Raises FeedEnded after `generation`."""
+        """Wait for a turn after the next event or tick, and return its length in seconds.
+
+        Raises FeedEnded if the subscriptions of `generation` have been closed.
+        """
         self._require_generation(generation)
         waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         request = TurnRequest(waiter, position, tenant, previous_turn_seconds)
         if position == self.log.get_position():
-            self._idle[waiter] = request
+            self._idle_waiters[waiter] = request
         else:
             self._turns.add(request)
             self._wakeup.set()
@@ -87,7 +93,7 @@ class EventFeed:
             seconds = await waiter
         finally:
             self._waiters.remove(waiter)
-            self._idle.pop(waiter, None)
+            self._idle_waiters.pop(waiter, None)
         self._require_generation(generation)
         return seconds
 
@@ -105,7 +111,7 @@ class EventFeed:
         """End all subscriptions, and evict the cached events, which a sealed or restored node must not retain."""
         self.generation += 1
         self._end_reason = reason
-        self._successors.clear()
+        self._next_event_by_position.clear()
         for waiter in self._waiters:
             if not waiter.done():
                 waiter.set_result(0.0)
@@ -118,7 +124,7 @@ class EventFeed:
     async def run(
         self, get_node_state: Callable[[], NodeState], start_recording: Callable[[], Awaitable[None]]
     ) -> None:
-        """Give turns to the subscriptions. `start_recording` returns once this node sees that recording is on."""
+        """Schedule the subscriptions' turns. `start_recording` returns once this node sees that recording is on."""
         self._start_recording = start_recording
         loop = asyncio.get_running_loop()
         next_tick = loop.time() + TICK_SECONDS
@@ -137,7 +143,7 @@ class EventFeed:
                     self.tick_count += 1
                 if self._waiters and get_node_state().is_cut_off:
                     self.end_all(NO_QUORUM)
-                elif self._idle:
+                elif self._idle_waiters:
                     self._queue_idle(is_tick=is_tick)
                 self._turns.grant_slice(iteration_seconds)
         finally:
@@ -146,7 +152,9 @@ class EventFeed:
     def _queue_idle(self, *, is_tick: bool) -> None:
         """Queue the idle subscriptions that have new events, or all of them at a tick."""
         position = self.log.get_position()
-        if is_tick or position != self._noticed_position:
-            self._noticed_position = position
-            for request in [request for request in self._idle.values() if is_tick or request.position != position]:
-                self._turns.add(self._idle.pop(request.granted))
+        if is_tick or position != self._last_seen_position:
+            self._last_seen_position = position
+            for request in [
+                request for request in self._idle_waiters.values() if is_tick or request.position != position
+            ]:
+                self._turns.add(self._idle_waiters.pop(request.granted))

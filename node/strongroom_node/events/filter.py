@@ -85,7 +85,7 @@ class _Parser:
             self._tokens.popleft()
         return is_next
 
-    def _take(self, expected: str) -> str:
+    def _pop_token(self, expected: str) -> str:
         if not self._tokens:
             raise _build_error(f"{expected} is missing at the end")
         return self._tokens.popleft()
@@ -116,17 +116,17 @@ class _Parser:
         return predicate
 
     def _parse_match(self) -> Predicate:
-        left = self._take("a field")
+        left = self._pop_token("a field")
         has_is = self._accept("is")
         is_negated = self._accept("not")
-        operator = self._take("an operator")
+        operator = self._pop_token("an operator")
         field, value = left, ""
         if has_is and operator == "empty":
             operator = "=="
         elif not has_is and operator == "in":
-            field, operator, value = self._take("a field"), "contains", _parse_value(left)
+            field, operator, value = self._pop_token("a field"), "contains", _parse_value(left)
         elif not has_is and (operator in {"contains", "matches"} or (operator in {"==", "!="} and not is_negated)):
-            value = _parse_value(self._take("a value"))
+            value = _parse_value(self._pop_token("a value"))
         else:
             raise _build_error(f"unexpected operator {operator!r}")
         get_field, test = _find_field(field), self._build_test(operator, value)

@@ -26,16 +26,16 @@ PREFIX: Final = "events/"
 WINDOW_EVENTS: Final = 1 << 16
 """Slots of the ring: two minutes of 500 writes per second, in about 25 MB."""
 
-_FORMAT: Final = 4
+_EVENTS_FORMAT: Final = 4
 """An older node that became active would write without recording events."""
 
 _HEAD: Final = "head"
 _RING: Final = "ring/"
-_DELETE_BATCH: Final = 1024
+_DELETE_BATCH_SIZE: Final = 1024
 
 
 class EventsLost(Exception):
-    """The events after a position are unknown: it has left the window, or belongs to another history."""
+    """The events after a position are unknown: the ring has overwritten it, or it is from a diverged log."""
 
 
 class LoggedEvent(NamedTuple):
@@ -58,14 +58,14 @@ class EventLog:
     # --- writing, on the active node
 
     def invalidate(self) -> None:
-        """Look the recording state up again, because another node or a restore may have changed it."""
+        """Invalidate the cached recording state, because another node or a restore may have changed it."""
         self.may_be_recording = True
 
     async def start_recording(self) -> None:
         """Record events from now on, if that is not the case yet. Raises BadRequest, or NotActive on a standby."""
-        if not self.view.is_format_readable(_FORMAT):
+        if not self.view.is_format_readable(_EVENTS_FORMAT):
             raise BadRequest(
-                f"events need storage format {_FORMAT}, which not all nodes of this cluster support yet: "
+                f"events need storage format {_EVENTS_FORMAT}, which not all nodes of this cluster support yet: "
                 "upgrade them first"
             )
         with self.view.transaction() as tx:
@@ -82,11 +82,11 @@ class EventLog:
         with self.view.transaction() as tx:
             tx.delete(_HEAD)
         await tx.commit()
-        deleted_count = _DELETE_BATCH
-        while deleted_count == _DELETE_BATCH:
+        deleted_count = _DELETE_BATCH_SIZE
+        while deleted_count == _DELETE_BATCH_SIZE:
             with self.view.transaction() as tx:
                 is_restarted = tx.get(_HEAD) is not None
-                deleted_count = 0 if is_restarted else tx.delete_tree(_RING, _DELETE_BATCH)
+                deleted_count = 0 if is_restarted else tx.delete_tree(_RING, _DELETE_BATCH_SIZE)
             await tx.commit()
 
     def append(
@@ -127,8 +127,8 @@ class EventLog:
         head, sequence = self.get_position(), parse_sequence(position)
         if not head or sequence > parse_sequence(head) or self._read_slot(sequence).event.id != position:
             raise EventsLost
-        last = min(parse_sequence(head), sequence + limit)
-        return [self._read_slot(number) for number in range(sequence + 1, last + 1)]
+        last_sequence = min(parse_sequence(head), sequence + limit)
+        return [self._read_slot(number) for number in range(sequence + 1, last_sequence + 1)]
 
     def _read_slot(self, sequence: int) -> LoggedEvent:
         key = _build_slot_key(sequence)

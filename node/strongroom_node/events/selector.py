@@ -8,7 +8,7 @@ from strongroom_node.sdk.parsing.globs import matches_any
 
 
 class EventSelector:
-    """The events that a consumer wants, regardless of what it may see."""
+    """A consumer's selection of events, regardless of its permissions."""
 
     def __init__(self, types: Sequence[str], namespaces: Sequence[str], filter_text: str = "") -> None:
         """Compile the selection. Raises BadRequest for an invalid filter.
@@ -20,14 +20,14 @@ class EventSelector:
         self._namespaces = tuple(namespaces)
         self._filter = parse_filter(filter_text) if filter_text.strip() else None
         self._last_source: tuple[str, str] | None = None
-        self._is_last_source_wanted = False
+        self._is_last_source_selected = False
 
     def matches(self, event: Event) -> bool:
-        """Return whether the consumer wants an event."""
+        """Return whether an event is selected."""
         source = event.type, event.namespace
         if source != self._last_source:  # most events follow one of the same type and namespace
             self._last_source = source
-            self._is_last_source_wanted = matches_any(event.type, self._types) and matches_any(
+            self._is_last_source_selected = matches_any(event.type, self._types) and matches_any(
                 event.namespace.rstrip("/"), self._namespaces
             )
-        return self._is_last_source_wanted and (self._filter is None or self._filter(event))
+        return self._is_last_source_selected and (self._filter is None or self._filter(event))

@@ -20,7 +20,7 @@ PING_TICKS: Final = 15
 """Ticks between pings, which carry the position. Load balancers time out after about 30 s."""
 
 RETRY_LATER: Final = 1013
-ACCESS_ENDED: Final = 4403
+ACCESS_DENIED: Final = 4403
 EVENTS_LOST: Final = 4410
 """The close codes. Ours are 4000 plus the corresponding HTTP status."""
 
@@ -31,13 +31,13 @@ class SubscriberAccess(Protocol):
     """A caller's current permissions. Both checks raise PolicyNotCompiled until `compile_policies` has run."""
 
     def authorize(self) -> Callable[[Event], bool]:
-        """Return the check whether the caller may see an event, which is valid until the next await.
+        """Return a predicate for the events that the caller may see. It is valid until the next await.
 
         Raises PermissionDenied or NamespaceLocked if the caller could no longer subscribe.
         """
 
     async def compile_policies(self, event: Event | None) -> None:
-        """Compile what the checks need for the subscription, and for an event."""
+        """Compile the policies that authorize the subscription and, if one is given, the event."""
 
 
 class Subscription:
@@ -59,7 +59,7 @@ class Subscription:
         self._position = position
         self._selector = selector
         self._access = access
-        self._reserve = reserve
+        self._reserve_slot = reserve
         self._tenant = tenant
         self._is_json = is_json
         self._previous_turn_seconds = 0.0
@@ -68,7 +68,7 @@ class Subscription:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield an empty chunk once a slot is reserved, then the frames of each turn, and finally a close frame."""
-        self._cleanup.enter_context(self._reserve())
+        self._cleanup.enter_context(self._reserve_slot())
         yield b""
         try:
             while True:
@@ -79,7 +79,7 @@ class Subscription:
         except EventsLost:
             code, reason = EVENTS_LOST, LOST_MESSAGE
         except PermissionDenied:
-            code, reason = ACCESS_ENDED, "permission denied: the token has ended, or may no longer subscribe"
+            code, reason = ACCESS_DENIED, "permission denied: the token has ended, or may no longer subscribe"
         except NamespaceLocked:
             code, reason = RETRY_LATER, LOCKED
         except FeedEnded as error:

@@ -1,4 +1,4 @@
-"""The order and the length of the turns in which subscriptions send their events."""
+"""Fair scheduling of turns: the time slices in which subscriptions send their events."""
 
 import asyncio
 from collections import deque
@@ -9,7 +9,7 @@ SLICE_SECONDS_MAX: Final = 0.01
 """The time of all turns in one iteration of the event loop, for which other requests have to wait."""
 
 ITERATION_SHARE: Final = 1 / 3
-"""Within those limits, the slice grows with the iterations. A fixed one would fall behind many concurrent writers."""
+"""Within those limits, the slice is this share of the previous iteration. A fixed slice would lag behind writers."""
 
 TURN_SECONDS_MIN: Final = 0.00025
 """In shorter turns, most of the time would go to looking up the token and writing to the socket."""
@@ -26,7 +26,7 @@ class TurnRequest(NamedTuple):
 
 
 class TurnQueue:
-    """Serves the tenants in rotation, so that the number and the filters of one's subscriptions delay mostly itself."""
+    """Serves tenants round-robin, so that a tenant with many or slow subscriptions delays mostly its own events."""
 
     def __init__(self) -> None:
         self._requests_by_tenant: dict[str, deque[TurnRequest]] = {}

@@ -32,7 +32,7 @@ _URL_SPECIAL: Final = re.compile(r"[^A-Za-z0-9_.~-]")
 
 @shallow
 def _return_last(first: Any, *others: Any) -> Any:
-    """Finish an `and` or `or`. The evaluator has already returned if an earlier argument decided."""
+    """Return the last argument of `and` or `or`. The evaluator has already short-circuited on the earlier ones."""
     return others[-1] if others else first
 
 
@@ -42,7 +42,7 @@ def _negate(value: Any) -> bool:
 
 
 def _call(function: Any, *_arguments: Any) -> Any:
-    """Fail as Go does for a value that is not a function, which no value here is."""
+    """Fail as Go does for a non-function. In this implementation, no value is a function."""
     raise FunctionError("call of nil" if function is None else f"non-function of type {name_type(function)}")
 
 

@@ -70,7 +70,7 @@ class _Call(NamedTuple):
 
 
 _NO_ARGUMENTS: Final = _Call()
-_NO_MISS: Final = MissingValue()
+_NO_MISSING_KEY: Final = MissingValue()
 
 
 def _unwrap(value: Any) -> Any:
@@ -82,7 +82,7 @@ def _wrap_element(collection: object, element: Any) -> Any:
 
 
 class Evaluator:
-    """One evaluation of a tree. `and` and `or` stop at the argument that decides, so they are implemented here."""
+    """One evaluation of a tree. `and` and `or` short-circuit, so they are implemented here."""
 
     def __init__(
         self, tree: Tree, functions: Mapping[str, Function], budget: Budget, missing_key: MissingKey = MissingKey.ZERO
@@ -94,7 +94,7 @@ class Evaluator:
         self._output = bytearray()
         self._scopes: list[dict[str, Any]] = []
         self._depth = 0
-        self._latest_miss = _NO_MISS
+        self._latest_missing_value = _NO_MISSING_KEY
         self.missing_values: dict[int, MissingValue] = {}
         """The actions that printed `<no value>`, by their offset in the source."""
         # Where an error is reported. A failure leaves these as they are, so nothing restores them in `finally`.
@@ -164,12 +164,12 @@ class Evaluator:
         return ""
 
     def _run_action(self, action: Action, dot: Any) -> None:
-        self._latest_miss = _NO_MISS
+        self._latest_missing_value = _NO_MISSING_KEY
         value = self._evaluate_pipeline(action.pipeline, dot)
         if action.pipeline.variables:
             return
         if value is None:
-            self.missing_values[action.offset] = self._latest_miss
+            self.missing_values[action.offset] = self._latest_missing_value
         self._node = action
         if isinstance(value, Channel):
             raise FunctionError(f"can't print {action} of type {value.go_type}")
@@ -303,7 +303,7 @@ class Evaluator:
         if name not in mapping:
             if self._missing_key is MissingKey.ERROR:
                 raise FunctionError(f"map has no entry for key {quote(name)}")
-            self._latest_miss = MissingValue(name, mapping)
+            self._latest_missing_value = MissingValue(name, mapping)
         return _wrap_element(mapping, mapping.get(name, "" if isinstance(mapping, StringMap) else None))
 
     def _evaluate_argument(self, node: Operand, go_type: str, dot: Any) -> Any:
@@ -316,13 +316,15 @@ class Evaluator:
         return convert_argument(_unwrap(value), go_type)
 
     def _call_function(self, function: Function, name: str, node: Node, dot: Any, call: _Call) -> Any:
-        fixed, variadic, is_shallow = read_signature(function)
+        fixed_types, variadic_type, is_shallow = read_signature(function)
         count = len(call.operands) + len(call.piped)
-        if variadic and count < len(fixed):
-            raise FunctionError(f"wrong number of args for {name}: want at least {len(fixed)} got {len(call.operands)}")
-        if not variadic and count != len(fixed):
-            raise FunctionError(f"wrong number of args for {name}: want {len(fixed)} got {count}")
-        go_types = chain(fixed, repeat(variadic))
+        if variadic_type and count < len(fixed_types):
+            raise FunctionError(
+                f"wrong number of args for {name}: want at least {len(fixed_types)} got {len(call.operands)}"
+            )
+        if not variadic_type and count != len(fixed_types):
+            raise FunctionError(f"wrong number of args for {name}: want {len(fixed_types)} got {count}")
+        go_types = chain(fixed_types, repeat(variadic_type))
         arguments = []
         for operand in call.operands:
             arguments.append(self._evaluate_argument(operand, next(go_types), dot))
@@ -345,7 +347,7 @@ class Evaluator:
             raise
 
     def _call_metered(self, function: Function, arguments: list[Any]) -> Any:
-        """Call a function at the price of its arguments, which bounds its recursion, and of what it creates."""
+        """Call a function, and charge the budget for its result and its arguments, which bounds its recursion."""
         self._budget.spend_on(arguments)
         result = function(*arguments)
         if isinstance(result, str):

@@ -106,7 +106,7 @@ class _Printer:
 
     def __init__(self, values: Sequence[Any]) -> None:
         self._values = values
-        self._next = 0
+        self._next_index = 0
         self._has_indexes = False
         self._has_bad_index = False
 
@@ -117,8 +117,8 @@ class _Printer:
             yield from self._print_directive(directive)
             offset = directive.end()
         yield layout[offset:]
-        if self._next < len(self._values) and not self._has_indexes:
-            yield f"%!(EXTRA {', '.join(_format_typed(value, _PLAIN) for value in self._values[self._next :])})"
+        if self._next_index < len(self._values) and not self._has_indexes:
+            yield f"%!(EXTRA {', '.join(_format_typed(value, _PLAIN) for value in self._values[self._next_index :])})"
 
     def _print_directive(self, directive: re.Match[str]) -> Iterator[str]:
         self._has_indexes = self._has_bad_index = False
@@ -138,11 +138,11 @@ class _Printer:
         self._seek(directive["verb_index"])
         if verb in {"", "%"}:
             yield verb or "%!(NOVERB)"
-        elif self._has_bad_index or self._next >= len(self._values):
+        elif self._has_bad_index or self._next_index >= len(self._values):
             yield f"%!{verb}({'BADINDEX' if self._has_bad_index else 'MISSING'})"
         else:
-            self._next += 1
-            yield _format(self._values[self._next - 1], _Spec(verb, flags, abs(width or 0), precision), 0)
+            self._next_index += 1
+            yield _format(self._values[self._next_index - 1], _Spec(verb, flags, abs(width or 0), precision), 0)
 
     def _seek(self, index: str | None) -> None:
         """Apply an explicit argument index such as `[2]`."""
@@ -150,7 +150,7 @@ class _Printer:
             return
         self._has_indexes = True
         if re.fullmatch(r"\[[0-9]{1,7}\]", index) and 1 <= int(index[1:-1]) <= len(self._values):
-            self._next = int(index[1:-1]) - 1
+            self._next_index = int(index[1:-1]) - 1
         else:
             self._has_bad_index = True
 
@@ -160,10 +160,10 @@ class _Printer:
         if text != "*":
             self._has_bad_index |= bool(index and text)
             return int(text or 0) if len(text or "") <= 7 else None
-        if self._next >= len(self._values):
+        if self._next_index >= len(self._values):
             return None
-        value = self._values[self._next]
-        self._next += 1
+        value = self._values[self._next_index]
+        self._next_index += 1
         return int(value) if is_integer(value) and abs(value) <= _WIDTH_MAX else None
 
 

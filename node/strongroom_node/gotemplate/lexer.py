@@ -139,19 +139,19 @@ class _Lexer:
 
     def _scan_action(self, offset: int) -> Generator[Token, None, int]:
         """Yield the tokens of an action with its closing delimiter, and return the offset after it."""
-        parentheses, previous_text = 0, ""
+        open_parentheses, previous_text = 0, ""
         while True:
             spaces = self._space.match(self._source, offset)
             start = spaces.end() if spaces else offset
             if closing := self._close.match(self._source, start):
-                if parentheses:
+                if open_parentheses:
                     raise _InvalidToken("unclosed left paren", start)
                 yield Token(Kind.CLOSE, self._syntax.right_delimiter, start)
                 return closing.end()
             kind, text = self._scan_token(start)
             if kind is Kind.PUNCTUATION:
-                parentheses += (text == "(") - (text == ")")
-                if parentheses < 0:
+                open_parentheses += (text == "(") - (text == ")")
+                if open_parentheses < 0:
                     raise _InvalidToken("unexpected right paren", start)
             yield Token(kind, text, start, start > offset or (self._syntax.is_lenient and previous_text != "$"))
             offset, previous_text = start + len(text), text

@@ -10,7 +10,7 @@ from strongroom_node.gotemplate.values import Struct
 
 TEMPLATE_BYTES_MAX: Final = 1 << 20
 OUTPUT_BYTES_MAX: Final = 16 << 20
-"""The limit of the output, and of each value on the way to it."""
+"""The limit of the output, and of each intermediate value."""
 
 DEPTH_MAX: Final = 100
 """Nested blocks, parentheses and template calls together; also nested data. It keeps Python's stack below 1,000."""
@@ -22,7 +22,7 @@ BYTES_PER_STEP: Final = 64
 """Data that functions read or create counts as steps, so one evaluation allocates at most 64 MB."""
 
 COPIED_BYTES_PER_STEP: Final = 4096
-"""The lower price for strings that a shallow function, such as `len`, at most copies and discards."""
+"""The lower cost of strings that a shallow function, such as `len`, at most copies and discards."""
 
 _ITEM_BYTES: Final = 16
 """The size of a list item or a map entry, without its text."""

@@ -58,7 +58,7 @@ def _is_constant(operand: Operand) -> bool:
 
 
 class _Parser:
-    """Parses one source. It looks two tokens ahead, to tell `$x := 1` from `$x`."""
+    """Parses one source. It looks two tokens ahead, to distinguish `$x := 1` from `$x`."""
 
     def __init__(self, source: str, functions: Container[str], name: str, syntax: Syntax) -> None:
         self._source = source
@@ -101,13 +101,13 @@ class _Parser:
 
     def _expect_close(self, context: str) -> Token:
         if self._token.kind is not Kind.CLOSE:
-            raise self._build_unexpected(context)
+            raise self._build_unexpected_token_error(context)
         return self._advance()
 
     def _build_error(self, message: str, offset: int) -> TemplateError:
         return TemplateError(message, self._name, self._source, offset)
 
-    def _build_unexpected(self, context: str) -> TemplateError:
+    def _build_unexpected_token_error(self, context: str) -> TemplateError:
         token = self._token
         if token.kind is not Kind.ERROR:
             return self._build_error(f"unexpected {token} in {context}", token.offset)
@@ -157,7 +157,7 @@ class _Parser:
             token = self._advance()
             return Text(token.offset, token.text)
         if self._token.kind is not Kind.OPEN:
-            raise self._build_unexpected("input")
+            raise self._build_unexpected_token_error("input")
         self._action_offset = self._advance().offset
         if self._is_at("if", "with", "range"):
             return self._parse_block()
@@ -210,7 +210,7 @@ class _Parser:
 
     def _parse_name(self, context: str) -> str:
         if self._token.kind is not Kind.STRING:
-            raise self._build_unexpected(context)
+            raise self._build_unexpected_token_error(context)
         return str(self._parse_literal().value)
 
     def _parse_pipeline(self, context: str, *, is_parenthesized: bool = False) -> Pipeline:
@@ -220,7 +220,7 @@ class _Parser:
         commands = []
         while not (self._is_at(")") if is_parenthesized else self._token.kind is Kind.CLOSE):
             if not self._is_at_operand():
-                raise self._build_unexpected(context)
+                raise self._build_unexpected_token_error(context)
             commands.append(self._parse_command())
         end_offset = self._advance().offset
         if not commands:
@@ -258,7 +258,7 @@ class _Parser:
         if self._is_at("|"):
             self._advance()
         elif self._token.kind is not Kind.CLOSE and not self._is_at(")"):
-            raise self._build_unexpected("operand")
+            raise self._build_unexpected_token_error("operand")
         return Command(offset, tuple(operands))
 
     def _parse_operand(self) -> Operand:

@@ -13,13 +13,13 @@ RFC3339: Final = "2006-01-02T15:04:05Z07:00"
 RFC3339_NANO: Final = "2006-01-02T15:04:05.999999999Z07:00"
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_NANOSECONDS: Final = 1_000_000_000
+_NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 MONTHS: Final = (
     "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November",
     "December",
 )  # fmt: skip
 WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
-ZERO_SECONDS: Final = -62_135_596_800
+ZERO_TIME_UNIX_SECONDS: Final = -62_135_596_800
 """Go's zero time, the start of the year 1."""
 ELEMENT: Final = re.compile(
     r"January|Monday|(?:Jan|Mon)(?![a-z])|MST|2006|_2(?!006)|__2|002|0[1-6]|15|[1-5]|PM|pm"
@@ -35,7 +35,7 @@ class Time(Struct):
         self.nanoseconds = nanoseconds
         self._offset_seconds = offset_seconds
         self._zone = zone
-        self.seconds, self._fraction = divmod(nanoseconds, _NANOSECONDS)
+        self.seconds, self._fraction = divmod(nanoseconds, _NANOSECONDS_PER_SECOND)
         try:
             self._instant = _EPOCH + timedelta(seconds=self.seconds + offset_seconds)
         except OverflowError:
@@ -55,7 +55,7 @@ class Time(Struct):
             "Hour": lambda: self._instant.hour,
             "Minute": lambda: self._instant.minute,
             "Second": lambda: self._instant.second,
-            "IsZero": lambda: self.nanoseconds == ZERO_SECONDS * _NANOSECONDS,
+            "IsZero": lambda: self.nanoseconds == ZERO_TIME_UNIX_SECONDS * _NANOSECONDS_PER_SECOND,
             "Before": lambda other: self.nanoseconds < require_time(other).nanoseconds,
             "After": lambda other: self.nanoseconds > require_time(other).nanoseconds,
             "Equal": lambda other: self.nanoseconds == require_time(other).nanoseconds,
@@ -106,7 +106,7 @@ def parse_rfc3339(text: str) -> Time:
         raise ValueError("the timestamp has no time zone")
     fraction = re.search(r"\.([0-9]{1,9})", text)
     seconds = (instant - _EPOCH) // timedelta(seconds=1)
-    return Time(seconds * _NANOSECONDS + (int(fraction[1].ljust(9, "0")) if fraction else 0))
+    return Time(seconds * _NANOSECONDS_PER_SECOND + (int(fraction[1].ljust(9, "0")) if fraction else 0))
 
 
 def _format_elements(instant: datetime) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""The lockouts that `operator takeover` carried. They are stored, because no node saw the failed logins."""
+"""The user lockouts that `operator takeover` imported. They are stored, because no node saw the failed logins."""
 
 import hashlib
 from typing import Final
@@ -30,7 +30,7 @@ class CarriedLockouts:
 
     def __init__(self, barrier: Barrier) -> None:
         self._view = barrier.view(_PREFIX)
-        self._loaded: list[CarriedLockout] = []
+        self._loaded_lockouts: list[CarriedLockout] = []
 
     def put(self, tx: Transaction, lockout: CarriedLockout) -> None:
         """Store a lockout, unless another spelling of its alias is locked out for longer."""
@@ -41,8 +41,8 @@ class CarriedLockouts:
 
     async def load(self, tables: LockoutTables, now: float) -> None:
         """Copy the lockouts into the tables of a node that became active, and delete those that have expired."""
-        while self._loaded:  # another node may have unlocked these users since
-            lockout = self._loaded.pop()
+        while self._loaded_lockouts:  # another node may have unlocked these users since
+            lockout = self._loaded_lockouts.pop()
             user = build_user_key(lockout.accessor, lockout.alias)
             if tables.locked.get_users(lockout.namespace_id).get(user) == lockout.until:
                 tables.locked.pop(lockout.namespace_id, user)
@@ -63,7 +63,7 @@ class CarriedLockouts:
             tx.delete(key)
             return
         tables.locked.put(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias), lockout.until)
-        self._loaded.append(lockout)
+        self._loaded_lockouts.append(lockout)
 
     async def delete(self, namespace_id: str, accessor: str, alias: str) -> None:
         """Delete a user's lockout if it is stored, so that no later active node loads it."""

@@ -18,14 +18,14 @@ def get(tx: Transaction, entity_id: str) -> Entity | None:
 
 def get_by_name(tx: Transaction, name: str) -> Entity | None:
     """Return the entity with this name, or None."""
-    entity_id = tx.get(keys.ENTITY_NAME + keys.encode_name(name))
-    return None if entity_id is None else get(tx, keys.unpack_pair(entity_id)[0])
+    index_entry = tx.get(keys.ENTITY_NAME + keys.encode_name(name))
+    return None if index_entry is None else get(tx, keys.unpack_pair(index_entry)[0])
 
 
 def get_by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
     """Return the entity that has this alias name on the mount, or None."""
-    entity_id = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-    return None if entity_id is None else get(tx, keys.unpack_pair(entity_id)[1])
+    index_entry = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+    return None if index_entry is None else get(tx, keys.unpack_pair(index_entry)[1])
 
 
 def build_entity(tx: Transaction, now: int, name: str = "") -> Entity:
@@ -79,8 +79,8 @@ def delete(tx: Transaction, entity: Entity) -> None:
     for alias in entity.aliases:
         _delete_alias_indexes(tx, alias)
     groups.remove_all_memberships(tx, entity.id)
-    for merged in entity.merged:
-        tx.delete(keys.ENTITY_MERGED + merged)
+    for merged_id in entity.merged:
+        tx.delete(keys.ENTITY_MERGED + merged_id)
     tx.delete(keys.ENTITY_NAME + keys.encode_name(entity.name))
     tx.delete(keys.ENTITY + entity.id)
 
@@ -117,11 +117,11 @@ def merge(
         for group_id in groups.list_direct_groups(tx, source.id):
             groups.add_member(tx, group_id, target.id)
         delete(tx, source)
-        merged = (*target.merged, source.id, *source.merged)
+        merged_ids = (*target.merged, source.id, *source.merged)
         for source_id in (source.id, *source.merged):
             tx.put(keys.ENTITY_MERGED + source_id, target.id.encode())
         policies = (*target.policies, *(name for name in source.policies if name not in target.policies))
-        target = msgspec.structs.replace(target, aliases=aliases, merged=merged, policies=policies, updated=now)
+        target = msgspec.structs.replace(target, aliases=aliases, merged=merged_ids, policies=policies, updated=now)
     put(tx, before, target)
     return target
 

@@ -49,8 +49,8 @@ def get(source: RecordReader, group_id: str) -> Group | None:
 
 def get_by_name(tx: Transaction, name: str) -> Group | None:
     """Return the group with this name, or None."""
-    group_id = tx.get(keys.GROUP_NAME + keys.encode_name(name))
-    return None if group_id is None else get(tx, keys.unpack_pair(group_id)[0])
+    index_entry = tx.get(keys.GROUP_NAME + keys.encode_name(name))
+    return None if index_entry is None else get(tx, keys.unpack_pair(index_entry)[0])
 
 
 def build_group(tx: Transaction, now: int, name: str, group_type: str) -> Group:
@@ -166,8 +166,8 @@ def _change_size(tx: Transaction, group_id: str, difference: int) -> None:
     """Update a group's stored size, before the membership itself is written."""
     size = tx.get(keys.GROUP_SIZE + group_id)
     if size is not None or tx.is_format_readable(_SIZE_FORMAT):
-        before = len(list_members(tx, group_id)) if size is None else int(size)
-        tx.put(keys.GROUP_SIZE + group_id, b"%d" % (before + difference))
+        previous_size = len(list_members(tx, group_id)) if size is None else int(size)
+        tx.put(keys.GROUP_SIZE + group_id, b"%d" % (previous_size + difference))
 
 
 def remove_members_batch(tx: Transaction, group_id: str, limit: int) -> bool:
@@ -191,8 +191,8 @@ MemberChange = tuple[str, bool]
 
 def compute_member_changes(tx: Transaction, group_id: str, entity_ids: Iterable[str]) -> list[MemberChange]:
     """Return the changes that set a group's members to exactly these entities: removals first, then additions."""
-    desired, current = set(entity_ids), set(list_members(tx, group_id))
-    removed_ids, added_ids = sorted(current - desired), sorted(desired - current)
+    desired_ids, current_ids = set(entity_ids), set(list_members(tx, group_id))
+    removed_ids, added_ids = sorted(current_ids - desired_ids), sorted(desired_ids - current_ids)
     return [*((entity_id, False) for entity_id in removed_ids), *((entity_id, True) for entity_id in added_ids)]
 
 
@@ -204,8 +204,8 @@ def change_members(
     An entity may also belong to one of the `ancestors` of the namespace.
     """
     sources = (tx, *ancestors)
-    for entity_id, joins in changes:
-        if not joins:
+    for entity_id, is_added in changes:
+        if not is_added:
             remove_member(tx, group_id, entity_id)
             continue
         if not has_entity(sources, entity_id):
@@ -237,15 +237,15 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
 
     Raises BadRequest if that would create a cycle or give a group too many ancestors.
     """
-    desired, current = set(child_ids), set(list_children(tx, group_id))
+    desired_ids, current_ids = set(child_ids), set(list_children(tx, group_id))
     ancestor_ids = {group_id, *list_ancestors(tx, [group_id])}
-    for child in sorted(desired - current):
+    for child in sorted(desired_ids - current_ids):
         if child in ancestor_ids:
             raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
         if len(ancestor_ids.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would be in more than {GROUPS_MAX} groups, which is the limit')
         link_child(tx, group_id, child)
-    for child in sorted(current - desired):
+    for child in sorted(current_ids - desired_ids):
         _unlink_child(tx, group_id, child)
 
 
@@ -257,20 +257,20 @@ def compute_external_changes(
     The entity also leaves external groups that have no alias: no mount reports them any more, and operators cannot
     remove their members.
     """
-    desired: set[str] = set()
+    desired_ids: set[str] = set()
     for name in names:
-        stored_group_id = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        if stored_group_id is not None:
-            desired.add(keys.unpack_pair(stored_group_id)[1])
-    current = list_direct_groups(source, entity_id)
+        index_entry = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        if index_entry is not None:
+            desired_ids.add(keys.unpack_pair(index_entry)[1])
+    current_ids = list_direct_groups(source, entity_id)
     left_ids = []
-    for group_id in current:
-        group = None if group_id in desired else get(source, group_id)
+    for group_id in current_ids:
+        group = None if group_id in desired_ids else get(source, group_id)
         if group is None or group.type != "external":
             continue
         if group.alias is None or group.alias.mount_accessor == accessor:
             left_ids.append(group_id)
-    return sorted(desired.difference(current)), left_ids
+    return sorted(desired_ids.difference(current_ids)), left_ids
 
 
 def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:

@@ -19,7 +19,7 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 T = TypeVar("T")
 
 COUNTERS_MAX: Final = 50_000
-LOCKS_MAX: Final = 50_000
+LOCKOUTS_MAX: Final = 50_000
 
 User = tuple[str, str]
 """Mount accessor and alias, case-folded and without accents: some auth methods accept all such variants of a name."""
@@ -47,7 +47,7 @@ class LockoutRule:
 
 
 def resolve_rule(server: Mapping[str, Any], mount: Mount) -> LockoutRule:
-    """Return a mount's lockout settings. Its own take precedence over the server's for its type, then for "all"."""
+    """Return a mount's lockout settings. Precedence: the mount, the server's block for its type, then "all"."""
     rule = LockoutRule()
     for overrides in (server.get("all"), server.get(mount.type), mount.config.user_lockout):
         if overrides:
@@ -76,17 +76,17 @@ class LoginFailures:
     last: float
 
 
-def count_failure(rule: LockoutRule, before: LoginFailures | None, now: float) -> LoginFailures:
+def count_failure(rule: LockoutRule, previous: LoginFailures | None, now: float) -> LoginFailures:
     """Add one failure to the count, or restart the count if the counter reset interval has passed."""
-    if before is None or now - before.last >= rule.counter_reset:
+    if previous is None or now - previous.last >= rule.counter_reset:
         return LoginFailures(1, now)
-    return LoginFailures(before.count + 1, now)
+    return LoginFailures(previous.count + 1, now)
 
 
 class _UserTable(Generic[T]):
     """A value per namespace and user. When it is full, the namespace with the most entries loses its oldest.
 
-    A tenant can therefore not lift the lockouts of others by flooding the table.
+    A tenant therefore cannot evict other tenants' lockouts by flooding the table.
     """
 
     def __init__(self, entries_max: int) -> None:
@@ -126,15 +126,15 @@ class LockoutTables:
     def __init__(self, server: Mapping[str, Any] | None = None) -> None:
         self.server = server or {}
         self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX)
-        self.locked: _UserTable[float] = _UserTable(LOCKS_MAX)
+        self.locked: _UserTable[float] = _UserTable(LOCKOUTS_MAX)
 
     def count_locked(self, now: float) -> int:
         """Count the locked-out users of all namespaces."""
         locked = self.locked
         return sum(
-            until > now
+            expires_at > now
             for namespace_id in locked.list_namespace_ids()
-            for until in locked.get_users(namespace_id).values()
+            for expires_at in locked.get_users(namespace_id).values()
         )
 
 
@@ -166,10 +166,10 @@ class UserLockout:
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
         user = build_user_key(mount.accessor, alias)
-        until = self._locked.get_users(self._namespace_id).get(user)
-        if until is None:
+        expires_at = self._locked.get_users(self._namespace_id).get(user)
+        if expires_at is None:
             return
-        if until <= self._now():
+        if expires_at <= self._now():
             self._locked.pop(self._namespace_id, user)
         elif not self.get_rule(mount).disabled:
             raise PermissionDenied
@@ -208,8 +208,8 @@ class UserLockout:
     def list_locked(self, now: float, namespace_id: str = "") -> dict[str, list[str]]:
         """Return the locked-out aliases by mount accessor, of this namespace or of another."""
         locked_users: dict[str, list[str]] = {}
-        for (accessor, alias), until in self._locked.get_users(namespace_id or self._namespace_id).items():
-            if until > now:
+        for (accessor, alias), expires_at in self._locked.get_users(namespace_id or self._namespace_id).items():
+            if expires_at > now:
                 locked_users.setdefault(accessor, []).append(alias)
         return locked_users
 

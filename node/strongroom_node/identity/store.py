@@ -34,7 +34,7 @@ _log = structlog.get_logger("identity")
 
 @dataclass(frozen=True, slots=True)
 class ResolvedEntity:
-    """What a request needs from its entity: whether it is active, its policies and its template values."""
+    """The entity data that a request needs: whether it is active, its policies and its template values."""
 
     is_active: bool
     policies: tuple[str, ...] = ()
@@ -156,17 +156,22 @@ class IdentityStore:
         new_metadata, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
         alias = None if existing is None else existing.get_alias(mount.accessor)
-        is_same = alias is not None and alias == _apply_login_to_alias(alias, spelling, new_metadata, custom_metadata)
-        if existing is not None and is_same and not self._has_group_changes(mount, existing.id, group_aliases):
+        is_alias_unchanged = alias is not None and alias == _apply_login_to_alias(
+            alias, spelling, new_metadata, custom_metadata
+        )
+        if (
+            existing is not None
+            and is_alias_unchanged
+            and not self._has_group_changes(mount, existing.id, group_aliases)
+        ):
             return existing.id
         with self.view.transaction() as tx:
             self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
             entity = self._record_login(tx, mount, alias_name, spelling, new_metadata, custom_metadata)
             groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
-            await (
-                wait_for_seen_writes()
-            )  # a concurrent login wrote the same data; wait until it is applied and readable
+            # A concurrent login wrote the same data; wait until it is applied and readable.
+            await wait_for_seen_writes()
         return entity.id
 
     async def sync_external_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
@@ -230,10 +235,10 @@ class IdentityStore:
                 "login rejected: the name differs from an existing alias only in case", mount=mount.path, alias=alias.id
             )
             raise PermissionDenied("another caller of this auth method has this name in another case")
-        after = _apply_login_to_alias(alias, spelling, metadata, custom_metadata)
-        if after in entity.aliases:
+        updated_alias = _apply_login_to_alias(alias, spelling, metadata, custom_metadata)
+        if updated_alias in entity.aliases:
             return entity
-        return entities.put_alias(tx, entity, msgspec.structs.replace(after, updated=now), now)
+        return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
 
     async def delete_mount_aliases(self, accessor: str) -> None:
         """Delete the aliases of a mount that is being disabled. Their entities and groups remain."""
@@ -287,13 +292,13 @@ class IdentityStore:
 
     def get_entity_by_name(self, name: str) -> Entity | None:
         """Return the entity with this name, or None."""
-        owner_id = self.view.get(keys.ENTITY_NAME + keys.encode_name(name))
-        return None if owner_id is None else self.get_entity(keys.unpack_pair(owner_id)[0])
+        index_entry = self.view.get(keys.ENTITY_NAME + keys.encode_name(name))
+        return None if index_entry is None else self.get_entity(keys.unpack_pair(index_entry)[0])
 
     def get_entity_by_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias name on the mount, or None."""
-        owner_id = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if owner_id is None else self.get_entity(keys.unpack_pair(owner_id)[1])
+        index_entry = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if index_entry is None else self.get_entity(keys.unpack_pair(index_entry)[1])
 
     def get_entity_by_alias_id(self, alias_id: str) -> Entity | None:
         """Return the entity that has the alias with this ID, or None."""
@@ -306,13 +311,13 @@ class IdentityStore:
 
     def get_group_by_name(self, name: str) -> Group | None:
         """Return the group with this name, or None."""
-        owner_id = self.view.get(keys.GROUP_NAME + keys.encode_name(name))
-        return None if owner_id is None else self.get_group(keys.unpack_pair(owner_id)[0])
+        index_entry = self.view.get(keys.GROUP_NAME + keys.encode_name(name))
+        return None if index_entry is None else self.get_group(keys.unpack_pair(index_entry)[0])
 
     def get_group_by_alias(self, accessor: str, name: str) -> Group | None:
         """Return the external group that has this alias name on the mount, or None."""
-        owner_id = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if owner_id is None else self.get_group(keys.unpack_pair(owner_id)[1])
+        index_entry = self.view.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if index_entry is None else self.get_group(keys.unpack_pair(index_entry)[1])
 
     def get_group_by_alias_id(self, alias_id: str) -> Group | None:
         """Return the external group that has the alias with this ID, or None."""
@@ -356,7 +361,7 @@ class IdentityStore:
         return resolved
 
     def resolve(self, entity_id: str) -> ResolvedEntity:
-        """Return all that a request needs from an entity, as the same object while it is unchanged."""
+        """Return an entity's status, policies and template values: the same object while they are unchanged."""
         epoch = self._scope.backend.epoch
         if epoch != self._epoch:
             groups_generation = self._scope.generation("groups")

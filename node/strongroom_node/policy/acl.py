@@ -13,7 +13,7 @@ An ACL does no I/O. It is built once and checked many times. The deciding rule i
 Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
 
 Conditions (control groups and MFA methods) are the exception. Each policy's own deciding rule contributes them, so that
-adding a policy to a token never lifts one. See ADR 0061.
+adding a policy to a token never removes a condition. See ADR 0061.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -61,8 +61,8 @@ class ACL:
     """
 
     __slots__ = (
-        "_by_spelling",
-        "_conditional",
+        "_acls_by_spelling",
+        "_conditional_acls",
         "_denials",
         "_exact",
         "_is_plain",
@@ -90,30 +90,30 @@ class ACL:
         self.expires: float = min((expiry for expiry in expiries if expiry), default=0.0)
         """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
-        self._conditional = conditional
+        self._conditional_acls = conditional
         self._is_plain = not (denials or conditional)
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
-        self._by_spelling: dict[Spelling, ACL] = {}
+        self._acls_by_spelling: dict[Spelling, ACL] = {}
         self.on_growth: Callable[[int], None] | None = None
         """Called with the bytes that a new spelling adds. A cache that retains this ACL sets it."""
 
     @property
     def own_bytes(self) -> int:
-        """Return the estimated memory of what this ACL does not share with other callers."""
+        """Return the estimated memory of the rules that this ACL does not share with other callers."""
         denial_bytes = sum(
             _DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(denial.pattern) for denial in self._denials
         )
         condition_bytes = sum(
             acl.own_bytes if policy in self._shared.conditional else acl.size_bytes
-            for policy, acl in self._conditional.items()
+            for policy, acl in self._conditional_acls.items()
         )
         return _ACL_BYTES + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes + condition_bytes
 
     @property
     def has_conditions(self) -> bool:
         """Return whether any rule has a control group or MFA methods."""
-        return bool(self._conditional)
+        return bool(self._conditional_acls)
 
     @property
     def size_bytes(self) -> int:
@@ -125,7 +125,7 @@ class ACL:
 
         The first call for a spelling compiles rules. Prefer `ACLResolver.load_spelling` on the event loop.
         """
-        acl = self._by_spelling.get(spelling)
+        acl = self._acls_by_spelling.get(spelling)
         if acl is not None:
             return acl
         if self.is_root or self._shared is _EMPTY_TABLE:
@@ -133,8 +133,8 @@ class ACL:
         return self.add_spelling(spelling, self.compile_spelling(spelling))
 
     def list_slow_spellings(self, spelling: Spelling) -> list[tuple["ACL", Spelling]]:
-        """Return what `with_spelling` would compile, if that is too slow for the event loop."""
-        if spelling in self._by_spelling:
+        """Return the ACLs and spellings that `with_spelling` would compile too slowly for the event loop."""
+        if spelling in self._acls_by_spelling:
             return []
         size_bytes = self.own_bytes if spelling in self._shared.spellings else self.size_bytes
         return [(self, spelling)] if size_bytes > INLINE_BYTES_MAX else []
@@ -153,7 +153,7 @@ class ACL:
             is_shared = self._shared.spellings.get(spelling) is shared
             self.on_growth(acl.own_bytes if is_shared else acl.size_bytes)
         self._shared.spellings.setdefault(spelling, shared)
-        self._by_spelling[spelling] = acl
+        self._acls_by_spelling[spelling] = acl
         return acl
 
     def check(
@@ -175,7 +175,7 @@ class ACL:
         permission = self._own_exact.get(path) or self._exact.get(path)
         if not self._is_plain or path[-1:] == "/" or path[:1] == "/":
             permission = self.find_permission(operation, path)
-            if self._conditional and permission is not None and operation is not Operation.HELP:
+            if self._conditional_acls and permission is not None and operation is not Operation.HELP:
                 decision = permission.decisions.get(operation) or permission.check(
                     operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields
                 )
@@ -212,7 +212,7 @@ class ACL:
             return []
         return [
             (policy, permission)
-            for policy, acl in self._conditional.items()
+            for policy, acl in self._conditional_acls.items()
             if (permission := acl.find_permission(operation, path)) is not None
             and (permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation)))
         ]
@@ -223,7 +223,7 @@ class ACL:
         return [(policy, pattern) for policy, pattern, rule in rules if rule.has_conditions]
 
     def find_permission(self, operation: Operation, path: str) -> Permission | None:
-        """Return the deciding permission, taking leading and trailing slashes and open denials into account."""
+        """Return the deciding permission, taking leading and trailing slashes and wildcard denials into account."""
         path = path.lstrip("/")
         entry = self._match_rule(path)
         if operation in LISTS and path.endswith("/"):
@@ -283,7 +283,7 @@ class ACL:
 
 
 def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[WildcardDenial, ...] = ()) -> ACL:
-    """Build an ACL that enforces the conditions in its tables. Those of `shared` must be indexed."""
+    """Build an ACL that enforces the conditions in its tables. Call `shared.index_conditions` first."""
     conditional = {}
     for policy in dict.fromkeys((*shared.conditional, *own.list_conditional_policies())):
         base = shared.conditional.get(policy) or shared.select_policy(policy)

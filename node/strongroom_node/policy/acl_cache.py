@@ -17,10 +17,10 @@ POLICY_SETS_BYTES_MAX: Final = 256 << 20
 """The budget for compiled rules. A rule takes about 1 KiB, so a tenant's share holds three policies of 1 MiB."""
 
 LOOKUPS_BYTES_MAX: Final = 64 << 20
-"""The budget for what is cheap to build again: which of a token's policies exist, and the ACLs of guests."""
+"""The budget for lookups that are cheap to repeat: which of a token's policies exist, and the ACLs of guests."""
 
 DERIVED_BYTES_MIN: Final = 48 << 20
-"""What a set may cache for single callers and spellings before it starts over: 10,000 entities with `default`."""
+"""A set's per-caller and per-spelling ACLs are evicted above this size: 10,000 entities with the `default` policy."""
 
 INLINE_CHARACTERS_MAX: Final = 16 << 10
 """Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
@@ -102,7 +102,7 @@ class ACLCache:
         self._tenant = tenant
         self._sets: dict[tuple[str, ...], _CachedSet] = {}
         self._existing_names: dict[tuple[str, ...], tuple[int, tuple[str, ...]]] = {}
-        """For lists with a name that has no policy: a generation, and the key of the set at that generation."""
+        """Maps a list of names that includes an unknown policy to a generation and its key in `_sets`."""
         self._compile_lock = asyncio.Lock()
 
     def get_acl(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, inline: bool = True) -> ACL:
@@ -167,7 +167,7 @@ class ACLCache:
         return cached
 
     def _find_unchanged_set(self, records: list[StoredPolicy], generation: int) -> _CachedSet | None:
-        """Return the cached set with exactly these texts, which are those of `generation`."""
+        """Return the cached set with exactly these policy texts, and mark it as current at `generation`."""
         cached = self._sets.get(tuple(stored.name for stored in records))
         if cached is None:
             return None
@@ -190,7 +190,7 @@ class ACLCache:
             self._charge_set(cached, size_bytes)
 
     def _charge_set(self, cached: _CachedSet, added_bytes: int) -> None:
-        """Cache a set at its new size. If it has derived too much from its rules, it discards all of that."""
+        """Cache a set at its new size. Evict its per-caller and per-spelling ACLs if they exceed their limit."""
         base_bytes = cached.policy_set.estimate_bytes()
         cached.derived_bytes += added_bytes
         if cached.derived_bytes > max(DERIVED_BYTES_MIN, 2 * base_bytes) + added_bytes:

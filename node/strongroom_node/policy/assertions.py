@@ -83,28 +83,28 @@ class _Test(NamedTuple):
 def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[[], object] = int) -> dict[str, Any]:
     """Run the tests among the files, which map file names to texts, and return the report. Raises TestsInvalid.
 
-    `on_step` is called before each assertion, and may raise to end the run.
+    `on_step` is called before each assertion, and may raise to abort the run.
     """
     policies, tests = _parse_files(files)
     if not tests:
         raise TestsInvalid('no file has a block such as test "name" { policies = ["app"] allow = ["read a/b"] }')
     failures: list[dict[str, Any]] = []
-    assertions, policy_set = 0, PolicySet(())
+    assertion_count, policy_set = 0, PolicySet(())
     for test in tests:
-        selected = _select_policies(test, policies)
-        policy_set = policy_set if policy_set.policies == selected else PolicySet(selected)
+        test_policies = _select_policies(test, policies)
+        policy_set = policy_set if policy_set.policies == test_policies else PolicySet(test_policies)
         identity = _build_identity(test.body.identity)
         acl = policy_set.compile_acl(identity, now)
         for expected, text in test.body.list_assertions():
             on_step()
-            assertions += 1
+            assertion_count += 1
             query = _find_violating_query(acl, _parse_request(test, text), expected)
             if query is not None:
                 is_explained = len(failures) < EXPLAINED_FAILURES_MAX
-                summary = summarize(explain(selected, query, identity, now, acl)) if is_explained else ""
+                summary = summarize(explain(test_policies, query, identity, now, acl)) if is_explained else ""
                 test_location = {"file": test.file, "line": test.line, "test": test.name}
                 failures.append({**test_location, "expected": expected, "request": text, "summary": summary})
-    report = {"tests": len(tests), "assertions": assertions, "failures": failures}
+    report = {"tests": len(tests), "assertions": assertion_count, "failures": failures}
     warnings = _warn_of_api_prefix(tests, policies)
     return {**report, "warnings": warnings} if warnings else report
 

@@ -28,7 +28,7 @@ _CONTROLLED_BITS: Final = {
 
 
 class ConditionInvalid(ValueError):
-    """The value of a condition cannot be understood."""
+    """The value of a condition is invalid."""
 
 
 def parse_names(body: hcl.ObjectValue, key: str) -> tuple[str, ...]:

@@ -38,12 +38,12 @@ class WildcardDenial:
         segments = match[1].split("/")
         parts = ["+" if part == "+" else segment for part, segment in zip(self._parts, segments, strict=True)]
         encoded = "/".join(parts).encode()
-        count = self._parts.count("+")
-        if not count:
+        plus_count = self._parts.count("+")
+        if not plus_count:
             return (len(encoded), False, 0, len(encoded), encoded) if self._is_prefix else EXACT
-        before = parts[: self._parts.index("+")]
-        first = len("/".join([*before, ""]).encode())
-        return first, not self._is_prefix, -count, len(encoded), encoded
+        leading_parts = parts[: self._parts.index("+")]
+        wildcard_offset = len("/".join([*leading_parts, ""]).encode())
+        return wildcard_offset, not self._is_prefix, -plus_count, len(encoded), encoded
 
 
 def _build_segment_regex(part: str) -> str:

@@ -106,7 +106,7 @@ def decide(acl: ACL, query: Query, operation: Operation) -> Decision:
 
 
 def apply_grant(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
-    """If the ACL grants a query, at once or on conditions, return the explanation with that outcome."""
+    """If the ACL grants a query, with or without conditions, return the explanation with that outcome."""
     decisions = [decide(acl, query, operation) for operation in query.operations]
     if not all(decision.allowed or decision.is_conditional for decision in decisions):
         return explanation
@@ -145,7 +145,7 @@ def explain(
     else:
         reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
-    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # an exact rule could lift them
+    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # an exact rule could bypass them
     condition_rules = _select_condition_rules(canonical_acl, query, matching_rules)
     expiries = _find_next_expiry_by_pattern(policies, query, identity, now) if is_fixable else {}
     explanation = Explanation(
@@ -195,7 +195,7 @@ def _is_deciding(resolved: ResolvedRule, permission: Permission | None) -> bool:
 def _classify_rules(
     policies: Iterable[Policy], query: Query, identity: IdentityContext | None, now: float
 ) -> tuple[tuple[ResolvedRule, ...], ...]:
-    """Return the rules that concern the query: those in effect, the expired ones, and those that were not rendered."""
+    """Return the rules that match the query in three groups: in effect, expired, and not rendered."""
     matching_rules: list[ResolvedRule] = []
     expired: list[ResolvedRule] = []
     unrendered: list[ResolvedRule] = []

@@ -1,4 +1,4 @@
-"""Decide what a list of policies means for one request, for `sys/who`. No I/O."""
+"""Compute the access that a list of policies grants for one request, for `sys/who`. No I/O."""
 
 from collections.abc import Sequence
 from enum import StrEnum

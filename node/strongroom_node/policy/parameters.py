@@ -69,7 +69,7 @@ def find_violation(
 class _Parameter:
     """A value of a request, parsed once for the comparison with any number of a policy's values."""
 
-    __slots__ = ("_field", "_parsed", "_texts", "_value")
+    __slots__ = ("_field", "_folded_texts", "_parsed", "_value")
 
     def __init__(self, value: Any, field: Field | None, *, is_null_empty: bool) -> None:
         self._value = value
@@ -78,16 +78,16 @@ class _Parameter:
         if field is not None:
             self._parsed = _parse_value(field, field.coerce_null() if value is None and is_null_empty else value)
         if isinstance(self._parsed, list):
-            self._texts = sorted(map(_fold_case, self._parsed))
+            self._folded_texts = sorted(map(_fold_case, self._parsed))
         else:
-            self._texts = (
+            self._folded_texts = (
                 [] if self._parsed is _INVALID or isinstance(self._parsed, dict) else [_fold_case(self._parsed)]
             )
 
     def count_comparisons(self) -> int:
         """Estimate the work of comparing the value with one pattern, in comparisons of short strings."""
-        characters = sum(map(len, self._texts)) + (len(self._value) if isinstance(self._value, str) else 0)
-        return _COMPARISONS_PER_PATTERN + len(self._texts) + characters // _CHARACTERS_PER_COMPARISON
+        characters = sum(map(len, self._folded_texts)) + (len(self._value) if isinstance(self._value, str) else 0)
+        return _COMPARISONS_PER_PATTERN + len(self._folded_texts) + characters // _CHARACTERS_PER_COMPARISON
 
     def is_denied(self, pattern: Any) -> bool:
         """Return whether the value matches or may be equivalent to a denied one, ignoring case and list order."""
@@ -95,12 +95,12 @@ class _Parameter:
             return True
         if self._field is None or self._parsed is _INVALID:
             return False
-        if isinstance(pattern, str) and any(map(partial(_is_glob_match, _fold_case(pattern)), self._texts)):
+        if isinstance(pattern, str) and any(map(partial(_is_glob_match, _fold_case(pattern)), self._folded_texts)):
             return True
         parsed_pattern = _parse_value(self._field, pattern)
         if not isinstance(self._parsed, list):
             return _is_match(self._parsed, parsed_pattern)
-        return isinstance(parsed_pattern, list) and self._texts == sorted(map(_fold_case, parsed_pattern))
+        return isinstance(parsed_pattern, list) and self._folded_texts == sorted(map(_fold_case, parsed_pattern))
 
     def is_allowed(self, pattern: Any) -> bool:
         """Return whether the value strictly matches an allowed one.

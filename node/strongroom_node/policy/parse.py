@@ -134,7 +134,7 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[
 
 
 def _add_conditions(rule: PathRule, body: hcl.ObjectValue, warnings: list[str]) -> PathRule:
-    """Return the rule with its conditions. One that cannot be understood fails closed and adds a warning."""
+    """Return the rule with its conditions. An invalid condition fails closed and adds a warning."""
     try:
         rule = replace(rule, subscribe_event_types=parse_names(body, "subscribe_event_types"))
     except ConditionInvalid as error:

@@ -13,10 +13,10 @@ from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation
 
-_CHECKED_PARAMETERS: Final = frozenset(
+_OPERATIONS_WITH_PARAMETERS: Final = frozenset(
     {Operation.READ, Operation.HEAD, Operation.CREATE, Operation.UPDATE, Operation.PATCH}
 )
-_PAGED: Final = frozenset({Operation.LIST, Operation.SCAN})
+_PAGED_OPERATIONS: Final = frozenset({Operation.LIST, Operation.SCAN})
 
 _PERMISSION_BYTES: Final = 1000
 _PARAMETER_BYTES: Final = 700
@@ -28,7 +28,7 @@ class Decision:
     """The result of one ACL check."""
 
     allowed: bool
-    """False also if the request needs approval or MFA, so that code which knows neither denies it."""
+    """False also if the request needs approval or MFA, so that code which ignores conditions fails closed."""
     is_root: bool = False
     sudo: bool = False
     """Whether root-protected paths are also allowed."""
@@ -66,7 +66,7 @@ class Decision:
         )
 
     def is_allowed_with(self, met_conditions: frozenset[object]) -> bool:
-        """Return whether a request is allowed that has already met some `conditions`."""
+        """Return whether the request is allowed, given the `conditions` that it has already met."""
         return self.allowed or (self.is_conditional and self.conditions <= met_conditions)
 
     @property
@@ -162,9 +162,9 @@ class Permission:
         """Return whether a wrapping, parameter or pagination constraint applies to an operation."""
         if self.min_wrapping_ttl or self.max_wrapping_ttl:
             return True
-        if operation in _PAGED:
+        if operation in _PAGED_OPERATIONS:
             return bool(self.page_limit)
-        return operation in _CHECKED_PARAMETERS and bool(self.allowed or self.denied or self.required)
+        return operation in _OPERATIONS_WITH_PARAMETERS and bool(self.allowed or self.denied or self.required)
 
     def _build_decision(self, operation: Operation, *, allowed: bool) -> Decision:
         return Decision(
@@ -172,7 +172,7 @@ class Permission:
             sudo=bool(self.bits & capability.SUDO),
             capability_bits=self.bits,
             granting_policies=self.grants.get(capability.REQUIRED[operation], ()),
-            page_limit=self.page_limit if operation in _PAGED else 0,
+            page_limit=self.page_limit if operation in _PAGED_OPERATIONS else 0,
             event_types=tuple(self.event_types) if self.bits & capability.SUBSCRIBE else (),
         )
 
@@ -195,9 +195,9 @@ class Permission:
             return Violation("min_wrapping_ttl")
         if self.max_wrapping_ttl and (not has_wrap or wrap_ttl > self.max_wrapping_ttl):
             return Violation("max_wrapping_ttl")
-        if operation in _CHECKED_PARAMETERS:
+        if operation in _OPERATIONS_WITH_PARAMETERS:
             return parameters.find_violation(data, self.allowed, self.denied, self.required, fields)
-        if operation in _PAGED and not self._is_page_permitted(data):
+        if operation in _PAGED_OPERATIONS and not self._is_page_permitted(data):
             return Violation("pagination_limit", "limit")
         return None
 

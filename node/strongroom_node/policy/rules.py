@@ -60,7 +60,7 @@ class PathRule:
     line: int = field(default=0, compare=False)
     """The line of the policy on which the block starts."""
     unenforced: str = ""
-    """Why a condition of the block, such as `control_group`, cannot be enforced, which makes it a deny rule."""
+    """The reason why a condition such as `control_group` cannot be enforced. If set, the rule is a deny rule."""
     control_group: ControlGroup | None = None
     mfa_methods: tuple[str, ...] = ()
     """The names or IDs of the MFA methods that each request must pass."""

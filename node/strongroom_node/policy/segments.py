@@ -37,19 +37,20 @@ class _Rule(NamedTuple):
 
 
 class _Level:
-    """The sets of rules by what they require of the segment at one position."""
+    """The rules for one segment position, as bit sets keyed by the segment that they match."""
 
-    __slots__ = ("any", "ended", "literals", "named", "tail_lengths", "tails")
+    __slots__ = ("literals", "non_uniform", "tail_lengths", "tails", "terminal", "wildcards")
 
     def __init__(self) -> None:
         self.literals: dict[str, int] = {}
-        self.any = 0
+        self.wildcards = 0
+        """The rules with `+` at this position."""
         self.tails: dict[str, int] = {}
         self.tail_lengths: tuple[int, ...] = ()
-        self.ended = 0
+        self.terminal = 0
         """The rules that require the path to end before this position."""
-        self.named = 0
-        """The rules that distinguish between segments here."""
+        self.non_uniform = 0
+        """The rules that match some segments at this position, but not all."""
 
     def match_tails(self, segment: str) -> int:
         """Return the rules whose `*` matches a path from this segment on."""
@@ -61,51 +62,51 @@ class _Level:
         return rules
 
     def estimate_bytes(self) -> int:
-        sets = (*self.literals.values(), *self.tails.values(), self.any, self.named)
+        sets = (*self.literals.values(), *self.tails.values(), self.wildcards, self.non_uniform)
         return _LEVEL_BYTES + _SEGMENT_BYTES * (len(sets) - 2) + sum(map(int.bit_length, sets)) // 7
 
 
 class _Block:
     """Up to `BLOCK_RULES` rules. A higher bit means a higher priority."""
 
-    __slots__ = ("_all", "_entries", "_granting", "levels")
+    __slots__ = ("_all_rules", "_entries", "_granting_rules", "levels")
 
     def __init__(self, rules: list[_Rule]) -> None:
         rules = sorted(rules, key=lambda rule: rule.entry[0])
         self._entries = [rule.entry for rule in rules]
-        self._all = (1 << len(rules)) - 1
-        self._granting = 0
+        self._all_rules = (1 << len(rules)) - 1
+        self._granting_rules = 0
         self.levels = [_Level() for _ in range(max(len(rule.segments) for rule in rules) + 1)]
-        for number, rule in enumerate(rules):
-            self._add_rule(rule, 1 << number)
+        for rule_index, rule in enumerate(rules):
+            self._add_rule(rule, 1 << rule_index)
         for level in self.levels:
             if level.tails:
                 level.tail_lengths = tuple(sorted({len(tail) for tail in level.tails}))
 
     def _add_rule(self, rule: _Rule, bit: int) -> None:
         if rule.entry[1].grants:
-            self._granting |= bit
+            self._granting_rules |= bit
         for level, segment in zip(self.levels, rule.segments, strict=False):
             if segment == "+":
-                level.any |= bit
+                level.wildcards |= bit
             else:
                 level.literals[segment] = level.literals.get(segment, 0) | bit
-                level.named |= bit
-        last = self.levels[len(rule.segments)]
+                level.non_uniform |= bit
+        last_level = self.levels[len(rule.segments)]
         if rule.tail is None:
-            last.ended |= bit
+            last_level.terminal |= bit
         else:
-            last.tails[rule.tail] = last.tails.get(rule.tail, 0) | bit
-            last.named |= bit if rule.tail else 0
+            last_level.tails[rule.tail] = last_level.tails.get(rule.tail, 0) | bit
+            last_level.non_uniform |= bit if rule.tail else 0
 
     def _match_segments(self, segments: list[str]) -> tuple[int, int]:
-        """Return the rules that match all segments one by one, and those whose `*` has matched on the way."""
-        candidates = self._all
+        """Return the rules that match all segments one by one, and those whose trailing `*` matched at any segment."""
+        candidates = self._all_rules
         matched = 0
         for level, segment in zip(self.levels, segments, strict=False):  # no candidate remains after the last level
             if level.tails:
                 matched |= candidates & level.match_tails(segment)
-            candidates &= level.any | level.literals.get(segment, 0)
+            candidates &= level.wildcards | level.literals.get(segment, 0)
             if not candidates:
                 break
         return candidates, matched
@@ -113,16 +114,16 @@ class _Block:
     def match(self, segments: list[str]) -> Entry | None:
         candidates, matched = self._match_segments(segments)
         if candidates:
-            matched |= candidates & self.levels[len(segments)].ended
+            matched |= candidates & self.levels[len(segments)].terminal
         return self._entries[matched.bit_length() - 1] if matched else None
 
     def is_uniform(self, segments: list[str]) -> bool:
         candidates, _ = self._match_segments(segments)
-        return not candidates or not candidates & self.levels[len(segments)].named
+        return not candidates or not candidates & self.levels[len(segments)].non_uniform
 
     def grants_below(self, segments: list[str]) -> bool:
         candidates, matched = self._match_segments(segments)
-        return bool((candidates | matched) & self._granting)
+        return bool((candidates | matched) & self._granting_rules)
 
 
 class SegmentRules:

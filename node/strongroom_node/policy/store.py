@@ -40,7 +40,7 @@ PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
 """About a thousand times the size of a typical password policy, which may be parsed again for each password."""
 
 _CONDITIONS_FORMAT: Final = 4
-"""Nodes that do not support this format ignore a rule's conditions, and would grant its capabilities at once."""
+"""Nodes that do not support this format ignore a rule's conditions, and would grant it unconditionally."""
 
 _BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
 

@@ -37,23 +37,25 @@ def summarize(explanation: Explanation) -> str:
     if reason in _FIXED_SUMMARIES:
         return _FIXED_SUMMARIES[reason]
     if reason in {Reason.NEEDS_APPROVAL, Reason.NEEDS_MFA}:
-        needs = [f"approval by {_describe_factor(factor)}" for factor in explanation.factors[:3]]
-        needs += [f'MFA with "{method}"' for method in explanation.mfa_methods[:3]]
-        return f"Needs {' and '.join(needs)}, as required by {_name_rules(explanation.condition_rules)}."
-    source = _name_rules(explanation.rules)
+        requirements = [f"approval by {_describe_factor(factor)}" for factor in explanation.factors[:3]]
+        requirements += [f'MFA with "{method}"' for method in explanation.mfa_methods[:3]]
+        return (
+            f"Needs {' and '.join(requirements)}, as required by {_format_rule_locations(explanation.condition_rules)}."
+        )
+    source = _format_rule_locations(explanation.rules)
     if reason is Reason.GRANTED:
         return f"Allowed by {source}."
     causes = ['the rule has "deny", which no other rule for the same pattern can override']
     if explanation.rules and all(rule.unenforced for _, _, rule in explanation.rules):
         causes = [f"{explanation.rules[0][2].unenforced}, so the rule denies all access"]
     elif reason is not Reason.EXPLICIT_DENY:
-        missing = " and ".join(f'"{name}"' for name in _list_names(explanation.missing_capabilities))
+        missing = " and ".join(f'"{name}"' for name in _list_capability_names(explanation.missing_capabilities))
         causes = [f"the rule lacks {missing}"] if missing else []
         causes += [] if violation is None else [_describe_violation(violation)]
     return f"Denied by {source}: {', and '.join(causes)}."
 
 
-def _name_rules(rules: tuple[ResolvedRule, ...]) -> str:
+def _format_rule_locations(rules: tuple[ResolvedRule, ...]) -> str:
     return " and ".join(f'policy "{name}", line {rule.line}' for name, _, rule in rules[:3])
 
 
@@ -70,8 +72,10 @@ def describe_explanation(explanation: Explanation) -> dict[str, Any]:
         "allowed": explanation.is_allowed,
         "reason": explanation.reason.value,
         "summary": summarize(explanation),
-        "capabilities": ["root"] if explanation.reason is Reason.ROOT else _list_names(explanation.capabilities),
-        "missing_capabilities": _list_names(explanation.missing_capabilities),
+        "capabilities": ["root"]
+        if explanation.reason is Reason.ROOT
+        else _list_capability_names(explanation.capabilities),
+        "missing_capabilities": _list_capability_names(explanation.missing_capabilities),
         "rules": _describe_rules(explanation.rules[:RULES_MAX]),
         "overridden_rules": _describe_rules(explanation.overridden_rules[:RULES_MAX]),
         "skipped_rules": [
@@ -96,11 +100,11 @@ def _describe_rules(rules: Iterable[ResolvedRule]) -> list[dict[str, Any]]:
             "line": rule.line,
             "path": rule.path,
             "resolved_path": pattern.replace(PLACEHOLDER, "+"),
-            "capabilities": _list_names(rule.capabilities),
+            "capabilities": _list_capability_names(rule.capabilities),
         }
         for name, pattern, rule in rules
     ]
 
 
-def _list_names(bits: int) -> list[str]:
+def _list_capability_names(bits: int) -> list[str]:
     return [name for name, bit in BITS.items() if bits & bit]

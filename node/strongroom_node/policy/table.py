@@ -98,7 +98,7 @@ class RuleTable:
         return RuleTable((resolved for resolved in self.rules if resolved[0] in (policy, _DEFAULT_POLICY)), base=base)
 
     def compile_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
-        """Compile the rules that `spelling` concerns, with canonical names. Patterns that become equal are merged."""
+        """Compile the rules that `spelling` affects, with canonical names. Patterns that become equal are merged."""
         affected_rules = (resolved for resolved in self.rules if spelling.may_match_rule(resolved[1]))
         return RuleTable(
             ((policy, spelling.canonicalize(path), rule) for policy, path, rule in affected_rules), base=base
@@ -177,19 +177,19 @@ def _build_prefix_entry(path: str, permission: Permission) -> Entry:
     return (len(encoded), False, 0, len(encoded), encoded), permission
 
 
-def _find_parent_prefixes(ordered: list[str]) -> list[int]:
+def _find_parent_prefixes(sorted_paths: list[str]) -> list[int]:
     """Return, for each entry of a sorted list, the index of the longest other entry that is its prefix, or -1."""
     parent_indexes: list[int] = []
     prefix_stack: list[int] = []
-    for index, path in enumerate(ordered):
-        while prefix_stack and not path.startswith(ordered[prefix_stack[-1]]):
+    for index, path in enumerate(sorted_paths):
+        while prefix_stack and not path.startswith(sorted_paths[prefix_stack[-1]]):
             prefix_stack.pop()
         parent_indexes.append(prefix_stack[-1] if prefix_stack else -1)
         prefix_stack.append(index)
     return parent_indexes
 
 
-def _select_by_prefix(ordered: list[str], prefix: str) -> list[str]:
-    start = bisect_left(ordered, prefix)
-    end = bisect_right(ordered, prefix, lo=start, key=lambda path: path[: len(prefix)])
-    return ordered[start:end]
+def _select_by_prefix(sorted_paths: list[str], prefix: str) -> list[str]:
+    start = bisect_left(sorted_paths, prefix)
+    end = bisect_right(sorted_paths, prefix, lo=start, key=lambda path: path[: len(prefix)])
+    return sorted_paths[start:end]

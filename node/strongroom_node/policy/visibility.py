@@ -34,7 +34,7 @@ class SecretFilter:
         With `needs_all_listings`, a secret is visible only if the caller could walk to it from `start` by listing.
         """
         self._acl, self._start, self._needs_all_listings = acl, start, needs_all_listings
-        self._listable: dict[str, bool] = {}
+        self._may_list_by_folder: dict[str, bool] = {}
         self._list_prefix = mount_path + "metadata/" if is_versioned else mount_path
         self._read_prefixes = (mount_path + "data/", self._list_prefix) if is_versioned else (mount_path,)
         self._folder: str | None = None
@@ -49,7 +49,7 @@ class SecretFilter:
         folder = get_folder(name)
         if folder != self._folder:  # names arrive sorted, so one cached folder is enough
             self._folder = folder
-            if not (self._may_list(folder) and self._may_learn(folder)):
+            if not (self._may_list(folder) and self._may_see_folder_path(folder)):
                 self._folder_visibility = Visibility.HIDDEN
             elif all(self._acl.is_uniform(prefix + folder) for prefix in self._read_prefixes):
                 self._folder_visibility = self._check_read(name)
@@ -70,24 +70,26 @@ class SecretFilter:
         )
 
     def _may_list(self, folder: str) -> bool:
-        if folder not in self._listable:
-            if len(self._listable) == _CACHED_FOLDERS_MAX:
-                self._listable.clear()
-            self._listable[folder] = self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
-        return self._listable[folder]
+        if folder not in self._may_list_by_folder:
+            if len(self._may_list_by_folder) == _CACHED_FOLDERS_MAX:
+                self._may_list_by_folder.clear()
+            self._may_list_by_folder[folder] = self._acl.check(Operation.LIST, self._list_prefix + folder).allowed
+        return self._may_list_by_folder[folder]
 
-    def _may_learn(self, folder: str) -> bool:
-        """Return whether the caller may learn each segment of a listable folder's own path."""
+    def _may_see_folder_path(self, folder: str) -> bool:
+        """Return whether the caller may see each segment of a listable folder's own path."""
         start = len(self._start)
         while (end := folder.find("/", start)) >= 0:
             parent = folder[:start]
-            if not self._may_list(parent) and (self._needs_all_listings or not self._is_in_rule(parent, folder[end:])):
+            if not self._may_list(parent) and (
+                self._needs_all_listings or not self._is_segment_in_rule(parent, folder[end:])
+            ):
                 return False
             start = end + 1
         return True
 
-    def _is_in_rule(self, parent: str, remainder: str) -> bool:
-        """Return whether a `list` rule spells out the segment between `parent` and `remainder`, or has a `+` for it."""
+    def _is_segment_in_rule(self, parent: str, remainder: str) -> bool:
+        """Return whether a `list` rule names the segment between `parent` and `remainder`, or has a `+` for it."""
         if not self._may_list(parent + ANY_NAME + remainder):
             return True
         is_under_glob = self._may_list(f"{parent}{ANY_NAME}/{ANY_NAME}{remainder}")  # a `+` matches only one segment

@@ -1,6 +1,6 @@
 """The client of AWS Secrets Manager.
 
-Vault's IAM policy allows no reads, so ownership rests on the ARN from `CreateSecret`: its random suffix distinguishes a
+Vault's IAM policy allows no reads, so the ARN from `CreateSecret` proves ownership: its random suffix distinguishes a
 secret from a later one with the same name. If that response is lost, the call is repeated with the same idempotency
 token and value, and returns the ARN again.
 """
@@ -24,8 +24,8 @@ SESSION_REUSE_SECONDS: Final = 1800.0
 """Half the default lifetime of an assumed role's session."""
 
 _SERVICE: Final = "secretsmanager"
-_MISSING: Final = "ResourceNotFoundException"
-_INVALID_CREDENTIALS: Final = frozenset(
+_NOT_FOUND_CODE: Final = "ResourceNotFoundException"
+_INVALID_CREDENTIALS_CODES: Final = frozenset(
     {"UnrecognizedClientException", "InvalidSignatureException", "InvalidClientTokenId", "ExpiredTokenException"}
 )
 _INVALID_TAG_CHARACTERS: Final = re.compile(r"[^\w .:/=+@-]")
@@ -61,7 +61,7 @@ class SecretsManager:
         self.location = region
         self._settings = settings
         self._system = system
-        self._owner = {"Key": OWNER_TAG, "Value": tags[OWNER_TAG]}
+        self._owner_tag = {"Key": OWNER_TAG, "Value": tags[OWNER_TAG]}
         normalized = {_normalize_tag(key): _normalize_tag(value) for key, value in tags.items()}
         self._tags = [{"Key": key, "Value": value} for key, value in sorted(normalized.items())]
         self._tags_digest = compute_digest(repr(self._tags))
@@ -74,7 +74,7 @@ class SecretsManager:
             try:
                 return await self._update(value, receipt)
             except aws.AWSErrorResponse as error:
-                if error.code != _MISSING:
+                if error.code != _NOT_FOUND_CODE:
                     raise _translate_error(error) from error
             await receipt.save(arn="", tags="")
         try:
@@ -92,7 +92,7 @@ class SecretsManager:
             if receipt.get("arn"):
                 await self._call("DeleteSecret", SecretId=receipt.get("arn"), ForceDeleteWithoutRecovery=True)
         except aws.AWSErrorResponse as error:
-            if error.code != _MISSING and not _is_name_being_deleted(error):
+            if error.code != _NOT_FOUND_CODE and not _is_name_being_deleted(error):
                 raise _translate_error(error) from error
 
     async def close(self) -> None:
@@ -101,22 +101,22 @@ class SecretsManager:
 
     async def _create(self, name: str, value: str, receipt: Receipt) -> str | None:
         """Create the secret or repeat its creation, and store its ARN. Return its value, or None if that is unknown."""
-        is_repeated = bool(receipt.get("token"))
-        if not is_repeated:
+        is_retry = bool(receipt.get("token"))
+        if not is_retry:
             await receipt.save(token=random_uuid(), value=value)
         parameters = {"ClientRequestToken": receipt.get("token"), "SecretString": receipt.get("value")}
         try:
             response = await self._call("CreateSecret", Name=name, Tags=self._tags, **parameters)
         except aws.AWSErrorResponse as error:
             already_exists = error.code == "ResourceExistsException"
-            if not is_repeated:
+            if not is_retry:
                 await receipt.save(token="", value="")
             if not already_exists:
                 raise
             await receipt.save(arn=await self._find_own_arn(name), token="", value="")
             return None
-        await receipt.save(arn=_read_arn(response), tags="" if is_repeated else self._tags_digest, token="", value="")
-        return None if is_repeated else value
+        await receipt.save(arn=_read_arn(response), tags="" if is_retry else self._tags_digest, token="", value="")
+        return None if is_retry else value
 
     async def _find_own_arn(self, name: str) -> str:
         """Identify a secret by its tag, as is necessary after a restore. This needs an optional permission."""
@@ -127,7 +127,7 @@ class SecretsManager:
                 raise
             hint = "delete it there, or allow secretsmanager:DescribeSecret if this destination created it"
             raise ForeignSecret(name, hint) from error
-        if self._owner not in (description.get("Tags") or ()):
+        if self._owner_tag not in (description.get("Tags") or ()):
             raise ForeignSecret(name)
         return _read_arn(description)
 
@@ -187,4 +187,4 @@ def _read_arn(response: Mapping[str, Any]) -> str:
 def _translate_error(error: aws.AWSErrorResponse) -> BadRequest | SystemRejected:
     # The message of a validation error may quote the value.
     message = error.messages[0] if error.code == "ValidationException" else aws.describe_aws_error(error)
-    return SystemRejected(message) if error.code in _INVALID_CREDENTIALS else BadRequest(message)
+    return SystemRejected(message) if error.code in _INVALID_CREDENTIALS_CODES else BadRequest(message)

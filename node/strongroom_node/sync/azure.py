@@ -17,7 +17,7 @@ from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
 TRANSITION_TIMEOUT_SECONDS: Final = 30.0
 """Deletion and recovery are asynchronous, and usually take a few seconds."""
 
-_DELETED: Final = "ObjectIsDeletedButRecoverable"
+_SOFT_DELETED_CODE: Final = "ObjectIsDeletedButRecoverable"
 
 
 async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> "KeyVaultSecrets":
@@ -46,7 +46,7 @@ class KeyVaultSecrets:
 
     async def put(self, name: str, value: str, _receipt: Receipt) -> None:
         """Add a version to a secret. A soft-deleted secret of ours still occupies the name, and is recovered first."""
-        await self._find_own_secret("secrets", name)
+        await self._has_own_secret("secrets", name)
         body = {"value": value, "tags": self._tags}
         write = partial(
             self._azure.call_key_vault, "PUT", f"{self.url}/secrets/{name}", operation="write a secret", json=body
@@ -56,9 +56,9 @@ class KeyVaultSecrets:
             deadline=self._azure.rest.compute_deadline(TRANSITION_TIMEOUT_SECONDS),
         )
         try:
-            await retry(write, is_pending=lambda error: error.status == 409 and error.code != _DELETED)
+            await retry(write, is_pending=lambda error: error.status == 409 and error.code != _SOFT_DELETED_CODE)
         except CloudError as error:
-            if error.code != _DELETED or not await self._find_own_secret("deletedsecrets", name):
+            if error.code != _SOFT_DELETED_CODE or not await self._has_own_secret("deletedsecrets", name):
                 raise
             url = f"{self.url}/deletedsecrets/{name}/recover"
             await self._azure.call_key_vault("POST", url, operation="recover a deleted secret")
@@ -67,7 +67,7 @@ class KeyVaultSecrets:
     async def delete(self, name: str, _receipt: Receipt) -> None:
         """Soft-delete a secret. The key vault purges it after its retention period."""
         try:
-            if await self._find_own_secret("secrets", name):
+            if await self._has_own_secret("secrets", name):
                 await self._azure.call_key_vault("DELETE", f"{self.url}/secrets/{name}", operation="delete a secret")
         except CloudError as error:
             if error.status != 404:
@@ -77,7 +77,7 @@ class KeyVaultSecrets:
         """Close the connections."""
         await self._azure.rest.close()
 
-    async def _find_own_secret(self, collection: str, name: str) -> bool:
+    async def _has_own_secret(self, collection: str, name: str) -> bool:
         """Return whether a secret exists. Raises ForeignSecret if its current version lacks our tag."""
         try:
             secret = await self._azure.call_key_vault(

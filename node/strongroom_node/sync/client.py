@@ -26,7 +26,7 @@ class ForeignSecret(BadRequest):
 
 @dataclass(slots=True)
 class Receipt:
-    """What a client knows about one remote secret. `store` makes it durable."""
+    """A client's proof that it owns one remote secret, such as the ARN. `store` persists the values."""
 
     values: dict[str, str] = field(repr=False)
     store: Callable[[dict[str, str]], Awaitable[None]]

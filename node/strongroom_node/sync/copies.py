@@ -41,30 +41,30 @@ def plan_copies(
     destination: Destination, association: Association, namespace: Namespace, body: bytes
 ) -> dict[str, SecretCopy]:
     """Return the remote secrets for a version's JSON, by name. Raises BadRequest if the cloud cannot store them."""
-    kind, copies = DESTINATION_TYPES[destination.type], dict[str, SecretCopy]()
+    cloud, copies = DESTINATION_TYPES[destination.type], dict[str, SecretCopy]()
     fields = _build_fields(destination, association, namespace)
     try:
         template = UsernameTemplate(association.template, {*fields, "SecretKey"})
         for copy in _split_secret(body, association.granularity):
-            name = normalize_name(kind, template.fill({**fields, "SecretKey": copy.key}, 0.0))
+            name = normalize_name(cloud, template.fill({**fields, "SecretKey": copy.key}, 0.0))
             if name in copies:
                 raise BadRequest(f'the keys "{copies[name].key}" and "{copy.key}" would both be synced as "{name}"')
-            _check_size(kind, copy)
+            _check_size(cloud, copy)
             copies[name] = copy
     except TemplateInvalid as error:
         raise _translate_error(error) from error
     return copies
 
 
-def normalize_name(kind: DestinationType, name: str) -> str:
+def normalize_name(cloud: DestinationType, name: str) -> str:
     """Replace the characters that a cloud does not allow. Raises BadRequest for an empty or too long name."""
-    if not 0 < len(name) <= kind.name_characters_max:
+    if not 0 < len(name) <= cloud.name_characters_max:
         raise BadRequest(
-            f"the remote name has {len(name)} characters, and {kind.title} allows 1 to {kind.name_characters_max}; "
+            f"the remote name has {len(name)} characters, and {cloud.title} allows 1 to {cloud.name_characters_max}; "
             "change secret_name_template, for example with truncate_sha256"
         )
-    name = re.sub(kind.invalid_characters, kind.separator, name)
-    return name if kind.is_case_sensitive else name.lower()
+    name = re.sub(cloud.invalid_characters, cloud.separator, name)
+    return name if cloud.is_case_sensitive else name.lower()
 
 
 def check_template(destination: Destination) -> None:
@@ -120,9 +120,11 @@ def _split_secret(body: bytes, granularity: str) -> list[SecretCopy]:
     return [SecretCopy(key, msgspec.json.decode(text) if text[0] == '"' else text) for key, text in texts.items()]
 
 
-def _check_size(kind: DestinationType, copy: SecretCopy) -> None:
+def _check_size(cloud: DestinationType, copy: SecretCopy) -> None:
     size, subject = len(copy.value.encode()), f'the value of "{copy.key}"' if copy.key else "the secret"
-    if size > kind.value_bytes_max:
-        raise BadRequest(f"{subject} is too large: it has {size} bytes, and {kind.title} allows {kind.value_bytes_max}")
-    if not size and not kind.allows_empty_values:
-        raise BadRequest(f"{subject} is empty, which {kind.title} does not allow")
+    if size > cloud.value_bytes_max:
+        raise BadRequest(
+            f"{subject} is too large: it has {size} bytes, and {cloud.title} allows {cloud.value_bytes_max}"
+        )
+    if not size and not cloud.allows_empty_values:
+        raise BadRequest(f"{subject} is empty, which {cloud.title} does not allow")

@@ -25,7 +25,7 @@ STALE_VERSIONS_MAX: Final = 16
 
 _LABEL_CHARACTERS_MAX: Final = 63
 _UNKNOWN_OWNER_HINT: Final = "delete it there, or grant secretmanager.secrets.get if this destination created it"
-_CONFLICTS: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
+_CONFLICT_CODES: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
 _NO_RECEIPT: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
 
 
@@ -87,7 +87,7 @@ class SecretManager:
         self.url = API
         self.location = project
         self._gcp = gcp
-        self._secrets = build_api_url(API, "projects", project, "secrets")
+        self._secrets_url = build_api_url(API, "projects", project, "secrets")
         self._labels = labels
         self._replication = replication
 
@@ -96,14 +96,14 @@ class SecretManager:
         if not await self._find_own_secret(name, receipt):
             await self._create(name, receipt)
         body = {"payload": {"data": base64.b64encode(value.encode()).decode()}}
-        url = f"{self._secrets}/{name}:addVersion"
+        url = f"{self._secrets_url}/{name}:addVersion"
         version = convert_response(await self._gcp.call("POST", url, operation="add a version", json=body), _Resource)
         number = version.name.rpartition("/")[2]
         if not number.isdecimal():
             raise SystemUnreachable("GCP responded without the version's number")
         await receipt.save(version=number, version_etag=version.etag)
-        for stale in range(max(int(receipt.get("oldest") or 1), int(number) - STALE_VERSIONS_MAX), int(number)):
-            await self._destroy_version(name, str(stale), {})
+        for stale_version in range(max(int(receipt.get("oldest") or 1), int(number) - STALE_VERSIONS_MAX), int(number)):
+            await self._destroy_version(name, str(stale_version), {})
         await receipt.save(oldest=number)
 
     async def delete(self, name: str, receipt: Receipt) -> None:
@@ -111,7 +111,7 @@ class SecretManager:
         try:
             if await self._find_own_secret(name, receipt):
                 query = {"etag": receipt.get("etag")}
-                await self._gcp.call("DELETE", f"{self._secrets}/{name}", operation="delete a secret", query=query)
+                await self._gcp.call("DELETE", f"{self._secrets_url}/{name}", operation="delete a secret", query=query)
         except CloudError as error:
             if error.status != 404:
                 raise
@@ -124,7 +124,7 @@ class SecretManager:
         body = {"labels": self._labels, "replication": self._replication}
         try:
             response = await self._gcp.call(
-                "POST", self._secrets, operation="create a secret", query={"secretId": name}, json=body
+                "POST", self._secrets_url, operation="create a secret", query={"secretId": name}, json=body
             )
         except CloudError as error:
             if error.code == "ALREADY_EXISTS":
@@ -135,7 +135,7 @@ class SecretManager:
     async def _find_own_secret(self, name: str, receipt: Receipt) -> bool:
         """Return whether we have a secret with this name, and bring its labels and stored etag up to date."""
         try:
-            response = await self._gcp.call("GET", f"{self._secrets}/{name}", operation="read a secret's labels")
+            response = await self._gcp.call("GET", f"{self._secrets_url}/{name}", operation="read a secret's labels")
         except CloudError as error:
             if error.status not in {403, 404}:
                 raise
@@ -154,11 +154,11 @@ class SecretManager:
         except CloudError as error:
             if error.status == 404:
                 return False
-            if error.code not in _CONFLICTS:
+            if error.code not in _CONFLICT_CODES:
                 raise
             version, condition = receipt.get("version"), {"etag": receipt.get("version_etag")}
             if not version or not await self._destroy_version(name, version, condition):
-                # Not ForeignSecret, after which a deletion counts as done: this secret may hold our value.
+                # Not ForeignSecret, which would mark a deletion as complete: this secret may hold our value.
                 raise BadRequest(*ForeignSecret(name, _UNKNOWN_OWNER_HINT).messages) from error
             etag = await self._set_labels(name, "")
         await receipt.save(etag=etag)
@@ -168,17 +168,21 @@ class SecretManager:
         """Set a secret's labels, if it has this etag or `etag` is empty. Return its new etag."""
         body = {"labels": self._labels, **({"etag": etag} if etag else {})}
         response = await self._gcp.call(
-            "PATCH", f"{self._secrets}/{name}", operation="label a secret", query={"updateMask": "labels"}, json=body
+            "PATCH",
+            f"{self._secrets_url}/{name}",
+            operation="label a secret",
+            query={"updateMask": "labels"},
+            json=body,
         )
         return convert_response(response, _Resource).etag
 
     async def _destroy_version(self, name: str, number: str, condition: Mapping[str, str]) -> bool:
         """Destroy a version. Return False if it is missing, already destroyed, or fails the condition."""
-        url = f"{self._secrets}/{name}/versions/{number}:destroy"
+        url = f"{self._secrets_url}/{name}/versions/{number}:destroy"
         try:
             await self._gcp.call("POST", url, operation="destroy a version", json=condition)
         except CloudError as error:
-            if error.status != 404 and error.code not in _CONFLICTS:
+            if error.status != 404 and error.code not in _CONFLICT_CODES:
                 raise
             return False
         return True

@@ -37,7 +37,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     granularity: str = SECRET_PATH
     tags: dict[str, str] = {}
     purged_at: float = 0.0
-    """When its deletion was requested. The task deletes it after its last association."""
+    """When its deletion was requested. The sync task deletes it after deleting its last association."""
     is_abandoned: bool = False
     """Whether the deletion leaves the remote secrets in place."""
     sweep_after: str | None = None
@@ -81,7 +81,7 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     is_sending: bool = False
     """Whether a call to the cloud may be in flight. It stays set after a timeout or a failover."""
     resend_at: float = 0.0
-    """When to send the secret again, because a call with an unknown outcome may have overtaken a later one."""
+    """When to send the secret again, because a call with an unknown outcome may have been applied after a later one."""
 
 
 class SyncedSecret(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,7 +98,7 @@ class RemoteSecret(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     digest: str = ""
     """A hash of the value and tags that the cloud has acknowledged; "" if they are unknown."""
     receipt: dict[str, str] = {}
-    """What the cloud's client needs to prove that the secret is ours, such as its ARN."""
+    """The values with which the cloud's client proves ownership of the secret, such as its ARN."""
 
     def __repr__(self) -> str:
         """Omit the receipt, which may hold the value."""

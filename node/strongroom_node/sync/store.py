@@ -69,7 +69,7 @@ class SyncStore:
         self._get_system_accessor = get_system_accessor
         self._now = now
 
-    def _select(self, tx: Transaction | None) -> StorageView | Transaction:
+    def _select_reader(self, tx: Transaction | None) -> StorageView | Transaction:
         return self.view if tx is None else tx.at(self.view)
 
     def get_config(self, tx: Transaction | None = None) -> SyncConfig:
@@ -85,11 +85,11 @@ class SyncStore:
 
     def list_destinations(self, tx: Transaction | None = None) -> list[str]:
         """Return the sorted keys of all destinations."""
-        return self._select(tx).walk("destinations")
+        return self._select_reader(tx).walk("destinations")
 
     def get_destination(self, key: str, tx: Transaction | None = None) -> Destination | None:
         """Return a destination, or None."""
-        return self._select(tx).get_checked(f"destinations/{key}", _decode_destination)
+        return self._select_reader(tx).get_checked(f"destinations/{key}", _decode_destination)
 
     def put_destination(self, tx: Transaction, destination: Destination) -> None:
         """Write a destination."""
@@ -122,11 +122,11 @@ class SyncStore:
 
     def list_associations(self, key: str, after: str = "", limit: int = -1, tx: Transaction | None = None) -> list[str]:
         """Return the sorted IDs of a destination's secrets."""
-        return self._select(tx).walk(f"associations/{key}", after, limit)
+        return self._select_reader(tx).walk(f"associations/{key}", after, limit)
 
     def get_association(self, key: str, secret_id: str, tx: Transaction | None = None) -> Association | None:
         """Return an association, or None."""
-        value = self._select(tx).get(f"associations/{key}/{secret_id}")
+        value = self._select_reader(tx).get(f"associations/{key}/{secret_id}")
         return None if value is None else _decode_association(value)
 
     def put_association(self, tx: Transaction, key: str, secret_id: str, association: Association | None) -> None:
@@ -148,7 +148,7 @@ class SyncStore:
 
     def get_secret(self, secret_id: str, tx: Transaction | None = None) -> SyncedSecret | None:
         """Return the destinations of a KV secret, or None if it has none."""
-        value = self._select(tx).get(f"secrets/{secret_id}")
+        value = self._select_reader(tx).get(f"secrets/{secret_id}")
         return None if value is None else _decode_secret(value)
 
     def _index_secret(self, tx: Transaction, secret_id: str, path: str, key: str, *, is_associated: bool) -> None:
@@ -164,7 +164,7 @@ class SyncStore:
 
     def get_remote(self, key: str, name: str, tx: Transaction | None = None) -> RemoteSecret | None:
         """Return the claim to a remote name, or None."""
-        value = self._select(tx).get(f"remote/{key}/{compute_digest(name)}")
+        value = self._select_reader(tx).get(f"remote/{key}/{compute_digest(name)}")
         return None if value is None else _decode_remote(value)
 
     def put_remote(self, tx: Transaction, key: str, name: str, remote: RemoteSecret | None) -> None:
@@ -176,7 +176,7 @@ class SyncStore:
             tx.at(self.view).put(path, _encode(remote))
 
     def claim_name(self, tx: Transaction, key: str, name: str, secret_id: str) -> RemoteSecret:
-        """Claim a remote name for a secret, unless it has the name already. Raises BadRequest if another has."""
+        """Claim a remote name for a secret, idempotently. Raises BadRequest if another secret has claimed it."""
         remote = self.get_remote(key, name, tx)
         if remote is None:
             self.put_remote(tx, key, name, remote := RemoteSecret(secret_id=secret_id))
@@ -221,13 +221,13 @@ class SyncStore:
 
     def list_queue(self, key: str, limit: int, tx: Transaction | None = None) -> list[tuple[float, str]]:
         """Return the due time and secret ID of a destination's first queue entries."""
-        return [parse_due_key(entry) for entry in self._select(tx).walk(f"queue/{key}", limit=limit)]
+        return [parse_due_key(entry) for entry in self._select_reader(tx).walk(f"queue/{key}", limit=limit)]
 
     def schedule_task(self, tx: Transaction, key: str) -> None:
         """Make a destination's task due now."""
         task_key = build_task_key(self._get_system_accessor(), TASK_KIND, key)
         due_at = self._now()
         if (stored := self._tasks.get(task_key)) is not None:
-            # A running task's outcome replaces an equal record, so the time must differ even if the clock's does not.
+            # A running task overwrites its record if that is unchanged, so the due time must always change.
             due_at = min(due_at, math.nextafter(stored.at, 0))
         self._tasks.put(tx, task_key, Task(at=due_at, system=key))

@@ -32,12 +32,12 @@ def fingerprint_listing(names: Sequence[str]) -> int:
 
 
 def compute_site_offset(site_id: str) -> int:
-    """Return what a replicated site adds to its record indexes, so that they differ from another site's."""
+    """Return the offset that a replicated site adds to its record indexes, so that they differ between sites."""
     return (1 + zlib.crc32(site_id.encode()) % _SITES_MAX) << _INDEX_BITS
 
 
 def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:
-    """Return the index of a read, or None if it cannot be watched, and the number of keys that this took."""
+    """Return the index of a read, or None if it cannot be watched, and the number of keys read."""
     keys = None if declaration.record is None else declaration.record(engine, captures)
     if keys is None or isinstance(keys, int):
         return keys, 1
@@ -46,7 +46,7 @@ def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]
 
 
 def compute_listing_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:
-    """Return the index of a listing, or None if it cannot be watched, and the number of keys that this took."""
+    """Return the index of a listing, or None if it cannot be watched, and the number of keys read."""
     prefix = None if declaration.listing is None else declaration.listing(engine, captures)
     if prefix is None:
         return None, 0

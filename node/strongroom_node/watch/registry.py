@@ -25,10 +25,10 @@ PATH_CHARACTERS_MAX: Final = 64 << 20
 """Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
 
 TENANT_SHARE: Final = 0.25
-"""The part of both limits for a top-level namespace. It covers the descendants, which the tenant can create itself."""
+"""The share of both limits for a top-level namespace. It covers the descendants, which the tenant can create itself."""
 
 ALL_TENANTS_SHARE: Final = 0.75
-"""The part of both limits for all namespaces other than root, so that several tenants cannot lock out root."""
+"""The share of both limits for all namespaces other than root, so that several tenants cannot lock out root."""
 
 _ALL_TENANTS: Final = "/"
 """The key under which all tenants are counted together. No namespace has this name."""
@@ -39,8 +39,8 @@ KEEPALIVE_SECONDS: Final = 15.0
 _TICK_SECONDS: Final = 1.0
 """How often the node's cluster state is checked while there are no writes."""
 
-_DELAY_SECONDS_MIN: Final = 0.02
-_IDLE_FACTOR: Final = 9
+_SLEEP_SECONDS_MIN: Final = 0.02
+_SLEEP_TO_CHECK_RATIO: Final = 9
 """The loop sleeps this many times as long as its last check took, which limits it to a tenth of a CPU."""
 
 
@@ -58,7 +58,7 @@ class Watch:
         size: int = 0,
         tenant: str = "",
     ) -> None:
-        """Reserve nothing before the first chunk is requested.
+        """Create the watch. It is registered only when the first chunk is requested.
 
         `token` is the caller's salted ID, which is the same for each form of a token. `size` is the total length of the
         watched paths. `tenant` is the top-level namespace's name, or "" for root.
@@ -106,15 +106,15 @@ class WatchRegistry:
         self._count_by_token: Counter[str] = Counter()
         self._subscriptions_by_token: Counter[str] = Counter()
         self._subscription_count = 0
-        self._size = 0
+        self._path_characters = 0
         self._count_by_tenant: Counter[str] = Counter()
-        self._size_by_tenant: Counter[str] = Counter()
+        self._path_characters_by_tenant: Counter[str] = Counter()
         self.indexes = IndexCache()
         self.site_offset = 0
         """Added to the record indexes that clients see; 0 without replication."""
         self.written_index = 0
         """The index of the latest write."""
-        self._written = asyncio.Event()
+        self._has_new_writes = asyncio.Event()
         self._get_node_state: Callable[[], NodeState] | None = None
         """None while watches are rejected."""
 
@@ -130,7 +130,7 @@ class WatchRegistry:
             raise TooManyRequests(f"{WATCHES_MAX} watches are open at this node; poll the paths instead")
         if self._count_by_token[watch.token] >= WATCHES_PER_TOKEN_MAX:
             raise TooManyRequests(f"{WATCHES_PER_TOKEN_MAX} watches of this token are open; put more paths in each")
-        if self._size + watch.size > PATH_CHARACTERS_MAX:
+        if self._path_characters + watch.size > PATH_CHARACTERS_MAX:
             raise TooManyRequests("the paths watched at this node have reached their size limit; poll them instead")
         self._require_shares(watch.tenant, watch.size)
         watch.task = asyncio.current_task()
@@ -139,7 +139,7 @@ class WatchRegistry:
         watch.node_state = self._get_node_state()
         self._watches[watch.task] = watch
         self._count_by_token[watch.token] += 1
-        self._size += watch.size
+        self._path_characters += watch.size
         self._count_for_tenant(watch.tenant, watch.size, 1)
 
     @contextmanager
@@ -170,15 +170,15 @@ class WatchRegistry:
 
     def _require_share(self, size: int, tenant: str, share: float, subject: str) -> None:
         has_slot = self._count_by_tenant[tenant] < WATCHES_MAX * share
-        if not has_slot or self._size_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
+        if not has_slot or self._path_characters_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
             raise TooManyRequests(f"{subject} have used their share of this node's watches; poll the paths instead")
 
     def _count_for_tenant(self, own_tenant: str, size: int, change: int) -> None:
         for tenant in (own_tenant, _ALL_TENANTS) if own_tenant else ():
             self._count_by_tenant[tenant] += change
-            self._size_by_tenant[tenant] += change * size
+            self._path_characters_by_tenant[tenant] += change * size
             if not self._count_by_tenant[tenant]:
-                del self._count_by_tenant[tenant], self._size_by_tenant[tenant]
+                del self._count_by_tenant[tenant], self._path_characters_by_tenant[tenant]
 
     def unregister(self, task: asyncio.Task[Any]) -> None:
         """Unregister the watch of a task whose client has disconnected, if it has one."""
@@ -186,7 +186,7 @@ class WatchRegistry:
         if watch is None:
             return
         watch.complete(build_empty_result())
-        self._size -= watch.size
+        self._path_characters -= watch.size
         self._count_for_tenant(watch.tenant, watch.size, -1)
         self._count_by_token[watch.token] -= 1
         if not self._count_by_token[watch.token]:
@@ -196,7 +196,7 @@ class WatchRegistry:
         """Wake the loop after a write. Called after every batch, so it must be very cheap."""
         self.written_index = index
         if self._watches:
-            self._written.set()
+            self._has_new_writes.set()
 
     def close(self, reason: str) -> None:
         """End all watches, and reject new ones until `run` starts again."""
@@ -212,11 +212,13 @@ class WatchRegistry:
                 with suppress(TimeoutError):
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
                     async with asyncio.timeout(_TICK_SECONDS):
-                        await self._written.wait()
+                        await self._has_new_writes.wait()
                 self._end_outdated_watches(node_state())
-                if self._written.is_set():
-                    self._written.clear()
-                    await asyncio.sleep(max(_DELAY_SECONDS_MIN, _IDLE_FACTOR * await self._check_all_watches()))
+                if self._has_new_writes.is_set():
+                    self._has_new_writes.clear()
+                    await asyncio.sleep(
+                        max(_SLEEP_SECONDS_MIN, _SLEEP_TO_CHECK_RATIO * await self._check_all_watches())
+                    )
         finally:
             self.close(SEALED)
 
@@ -225,10 +227,10 @@ class WatchRegistry:
         for watch in self._watches.values():
             watch.complete(build_empty_result(reason))
 
-    def _end_outdated_watches(self, now: NodeState) -> None:
+    def _end_outdated_watches(self, current_state: NodeState) -> None:
         """End the watches that a change of cluster state invalidates, but not those registered after the change."""
         for watch in self._watches.values():
-            if watch.node_state is not None and (reason := find_end_reason(watch.node_state, now)):
+            if watch.node_state is not None and (reason := find_end_reason(watch.node_state, current_state)):
                 watch.complete(build_empty_result(reason))
 
     async def _check_all_watches(self) -> float:

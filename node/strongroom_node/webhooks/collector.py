@@ -16,10 +16,10 @@ BATCH_EVENTS: Final = 256
 """Events per transaction: at most 1 MB."""
 BATCH_DELAY_SECONDS: Final = 0.05
 """Lets events accumulate, so that a busy cluster gets at most 20 more writes per second from a collector."""
-PASSED_EVENTS_MAX: Final = 1024
-"""The position is stored after this many events that were not selected, long before it leaves the log's window."""
-PASSED_SECONDS_MAX: Final = 10.0
-"""It is also stored after this time, because the next active node matches later events with the latest selection."""
+SKIPPED_EVENTS_MAX: Final = 1024
+"""The position is stored after this many events that were not selected, long before the ring overwrites it."""
+POSITION_STORE_DELAY_SECONDS: Final = 10.0
+"""The position is also stored after this time: a new active node applies the current selector to all later events."""
 
 _log = structlog.get_logger("webhooks")
 
@@ -39,7 +39,7 @@ class Collector:
         self._id = webhook_id
         self._on_queued = on_queued
         self._position = self._stored_position = NO_POSITION
-        self._passed_count = 0
+        self._skipped_count = 0
         self._store_deadline: float | None = None
 
     async def run(self) -> None:
@@ -59,11 +59,11 @@ class Collector:
                 continue
             selected = [logged async for logged in pace(events) if webhook.selector.matches(logged.event)]
             self._position = events[-1].event.id
-            self._passed_count += len(events)
-            if selected or self._passed_count >= PASSED_EVENTS_MAX:
+            self._skipped_count += len(events)
+            if selected or self._skipped_count >= SKIPPED_EVENTS_MAX:
                 await self._store_progress(selected)
             elif self._store_deadline is None:
-                self._store_deadline = asyncio.get_running_loop().time() + PASSED_SECONDS_MAX
+                self._store_deadline = asyncio.get_running_loop().time() + POSITION_STORE_DELAY_SECONDS
 
     async def _wait_for_events(self) -> None:
         try:
@@ -84,7 +84,7 @@ class Collector:
         self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="gap").add()
 
     async def _store_progress(self, events: Sequence[LoggedEvent], gaps: int = 0) -> None:
-        self._passed_count = 0
+        self._skipped_count = 0
         self._store_deadline = None
         with self._store.view.transaction() as tx:
             before = STATES.get(tx, self._id)

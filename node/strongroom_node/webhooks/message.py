@@ -22,10 +22,10 @@ _SECRET_PREFIX: Final = "whsec_"
 TEXT_CHARACTERS_MAX: Final = 2000
 """Discord's limit, the lowest of the common chat systems."""
 _LINE_CHARACTERS_MAX: Final = 300
-_FIELDS_FOR_PROGRAMS: Final = frozenset({"modified", "operation"})
-"""These only repeat what the event's type says."""
-_OMISSION: Final = "\N{HORIZONTAL ELLIPSIS}"
-_MARKUP: Final = str.maketrans(
+_REDUNDANT_FIELDS: Final = frozenset({"modified", "operation"})
+"""Metadata that the event's type already implies."""
+_ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
+_MARKUP_REPLACEMENTS: Final = str.maketrans(
     "`<>", "'\N{SINGLE LEFT-POINTING ANGLE QUOTATION MARK}\N{SINGLE RIGHT-POINTING ANGLE QUOTATION MARK}"
 )
 
@@ -49,12 +49,14 @@ def parse_secret(secret: str) -> bytes:
 
 def build_headers(message_id: str, timestamp: int, body: bytes, keys: Sequence[bytes]) -> dict[str, str]:
     """Return the headers of one attempt, with a signature for each key."""
-    signed = f"{message_id}.{timestamp}.".encode() + body
+    signed_content = f"{message_id}.{timestamp}.".encode() + body
     return {
         "Content-Type": "application/json",
         "webhook-id": message_id,
         "webhook-timestamp": str(timestamp),
-        "webhook-signature": " ".join(f"v1,{b64encode(hmac.digest(key, signed, 'sha256')).decode()}" for key in keys),
+        "webhook-signature": " ".join(
+            f"v1,{b64encode(hmac.digest(key, signed_content, 'sha256')).decode()}" for key in keys
+        ),
     }
 
 
@@ -73,11 +75,11 @@ def format_text(event: Event, cluster_name: str) -> str:
     """Describe an event for a chat: a headline, and a line for each item of its metadata."""
     text = f"{_quote(event.type)} on {_quote(cluster_name)}"
     for name, value in {"namespace": event.namespace, "path": "", **event.metadata}.items():
-        if not value or name in _FIELDS_FOR_PROGRAMS:
+        if not value or name in _REDUNDANT_FIELDS:
             continue
         line = "\n" + _quote(f"{name}: {value if isinstance(value, str) else msgspec.json.encode(value).decode()}")
         if len(text) + len(line) >= TEXT_CHARACTERS_MAX:
-            return text + _OMISSION
+            return text + _ELLIPSIS
         text += line
     return text
 
@@ -87,5 +89,7 @@ def _quote(text: str) -> str:
 
     Slack interprets `<!channel>` and `<url|label>` even inside code, so angle brackets are replaced too.
     """
-    shortened = text if len(text) <= _LINE_CHARACTERS_MAX else text[:_LINE_CHARACTERS_MAX] + _OMISSION
-    return "`" + "".join(char if char.isprintable() else " " for char in shortened).translate(_MARKUP) + "`"
+    shortened = text if len(text) <= _LINE_CHARACTERS_MAX else text[:_LINE_CHARACTERS_MAX] + _ELLIPSIS
+    return (
+        "`" + "".join(char if char.isprintable() else " " for char in shortened).translate(_MARKUP_REPLACEMENTS) + "`"
+    )

@@ -20,7 +20,7 @@ HOLD_POLL_SECONDS: Final = 1.0
 
 REJECTIONS_MAX: Final = 3
 """A message whose content the receiver has rejected this often is dropped, so that it does not block the later ones."""
-_REJECTED_CONTENT: Final = frozenset({400, 413, 422})
+_CONTENT_REJECTED_STATUSES: Final = frozenset({400, 413, 422})
 
 _log = structlog.get_logger("webhooks")
 
@@ -98,15 +98,15 @@ class Sender:
                     self.wake.clear()
                     await self.wake.wait()
 
-    async def _store_attempt(self, number: int, logged: LoggedEvent, attempt: Attempt) -> int:
+    async def _store_attempt(self, queue_number: int, logged: LoggedEvent, attempt: Attempt) -> int:
         """Store the result. Return the consecutive failures of the message, or 0 if it has left the queue."""
         now = self._node.now()
         with self._store.view.transaction() as tx:
             before = STATES.get(tx, self._id)
-            if before is None or before.head != number:
+            if before is None or before.head != queue_number:
                 return 0
             if attempt.error:
-                rejections = before.rejections + (attempt.status in _REJECTED_CONTENT)
+                rejections = before.rejections + (attempt.status in _CONTENT_REJECTED_STATUSES)
                 failure = replace(before, last_error=attempt.error, last_failure=now)
                 after = replace(failure, failures=before.failures + 1, rejections=rejections)
             else:

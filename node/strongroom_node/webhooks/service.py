@@ -1,4 +1,4 @@
-"""The duty that runs a collector and a sender for every webhook, on the primary site's active node."""
+"""The background service that runs a collector and a sender for every webhook, on the primary site's active node."""
 
 import asyncio
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from strongroom_node.webhooks.sender import Sender
 from strongroom_node.webhooks.store import STATES, WebhookStore
 
 RECONCILE_INTERVAL_SECONDS: Final = 30.0
-"""Catches a change without `notify_change`: that of a request that was cancelled while its write was in flight."""
+"""Catches changes for which `notify_change` was not called, because the request was cancelled during its write."""
 
 
 class _RunningWebhook(NamedTuple):
@@ -37,7 +37,7 @@ class WebhookService:
         self._changed.set()
 
     async def run(self) -> None:
-        """Keep the tasks in line with the stored webhooks, until cancelled."""
+        """Reconcile the tasks with the stored webhooks, until cancelled."""
         try:
             while True:
                 self._changed.clear()

@@ -1,7 +1,7 @@
 """The records of webhooks: `config/<name>`, `state/<id>` and `queue/<id>/<number>`. All sites share them.
 
 A webhook has its own queue because the event log is a ring that every write advances. On a busy cluster, an approval
-request would leave it minutes into a receiver's outage.
+request would be overwritten within minutes while a receiver is unreachable.
 """
 
 import ssl
@@ -58,7 +58,7 @@ class WebhookState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """The progress of a webhook. The queue holds the numbers from `head` up to but excluding `tail`."""
 
     position: str
-    """The last event of the log that was queued or passed over."""
+    """The last event of the log that was queued or skipped."""
     head: int = 0
     tail: int = 0
     is_overflowing: bool = False
@@ -68,7 +68,7 @@ class WebhookState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """How often an unknown number of events had left the log before they were read."""
     failures: int = 0
     rejections: int = 0
-    """The failures in which the receiver rejected the content of the first message."""
+    """How often the receiver has rejected the content of the message at the head of the queue."""
     last_error: str = ""
     last_failure: float = 0.0
     last_success: float = 0.0

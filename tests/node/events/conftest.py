@@ -17,6 +17,6 @@ async def node():
         node.put = lambda name, prefix="": node.request(
             "update", f"{prefix}secret/data/{name}", data={"key": "hunter2"}
         )
-        idle = node.core.components.event_feed._idle
+        idle = node.core.components.event_feed._idle_waiters
         node.is_subscriber_idle = lambda: any(request.position == node.log.get_position() for request in idle.values())
         yield node

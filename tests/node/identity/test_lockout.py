@@ -143,7 +143,7 @@ def test_locked_users_can_be_listed_and_unlocked(clock):
 
 def test_flood_of_names_is_bounded_and_unlocks_no_user(clock, monkeypatch):
     monkeypatch.setattr(module, "COUNTERS_MAX", 50)
-    monkeypatch.setattr(module, "LOCKS_MAX", 50)
+    monkeypatch.setattr(module, "LOCKOUTS_MAX", 50)
     lockout = UserLockout(clock)
     for _ in range(5):
         lockout.record_failure(userpass_mount(), "ann")
@@ -177,7 +177,7 @@ def test_lockout_state_of_one_mount_is_not_changed_through_another(clock):
 
 
 def test_other_namespace_can_neither_unlock_nor_evict_a_locked_user(clock, monkeypatch):
-    monkeypatch.setattr(module, "LOCKS_MAX", 4)
+    monkeypatch.setattr(module, "LOCKOUTS_MAX", 4)
     tables = module.LockoutTables()
     lockout = UserLockout(clock, tables, "one")
     other = UserLockout(clock, tables, "two")

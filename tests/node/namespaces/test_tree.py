@@ -60,7 +60,7 @@ async def test_a_locked_out_user_stays_locked_out_after_an_eviction(node):
 
 
 def test_a_tenant_can_neither_unlock_nor_evict_the_user_lockouts_of_another(monkeypatch):
-    monkeypatch.setattr(lockout, "LOCKS_MAX", 10)
+    monkeypatch.setattr(lockout, "LOCKOUTS_MAX", 10)
     tables, config = lockout.LockoutTables(), MountConfig(user_lockout={"lockout_threshold": 1})
     mount = Mount(uuid="u", path="auth/userpass/", type="userpass", accessor="same", config=config)
     victim, flooder = (lockout.UserLockout(lambda: 1.0, tables, name) for name in "ab")

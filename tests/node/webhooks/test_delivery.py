@@ -128,7 +128,7 @@ async def test_full_queue_drops_new_events_and_notifies_the_receiver_once(hook, 
 
 async def test_queued_event_outlives_the_window_of_the_event_log(hook, monkeypatch):
     monkeypatch.setattr(event_log, "WINDOW_EVENTS", 8)
-    monkeypatch.setattr(collector, "PASSED_EVENTS_MAX", 1)
+    monkeypatch.setattr(collector, "SKIPPED_EVENTS_MAX", 1)
     await hook.receiver.close()
     await hook.create(filter='data_path == "secret/data/wanted"')
     for name in ("wanted", *"abcdefghijkl"):
@@ -140,7 +140,7 @@ async def test_queued_event_outlives_the_window_of_the_event_log(hook, monkeypat
 
 
 async def test_position_is_stored_after_events_that_the_webhook_does_not_select(hook, monkeypatch):
-    monkeypatch.setattr(collector, "PASSED_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(collector, "POSITION_STORE_DELAY_SECONDS", 0.01)
     await hook.create(event_types="other")
     await hook.write_secrets("a")
     await wait_until(lambda: get_state(hook).position == hook.node.core.components.node.event_log.get_position())

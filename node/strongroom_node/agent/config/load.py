@@ -19,14 +19,14 @@ from strongroom_node.hcl import Block, HCLError, ObjectValue
 
 _Decoder = Callable[[Block, NoticeCollector], Any]
 
-_REPEATED: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
+_REPEATED_BLOCKS: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
     "template": ("templates", 0, templates.decode_template),
     "env_template": ("env_templates", 1, templates.decode_env_template),
     "listener": ("listeners", 1, connections.decode_agent_listener),
 }
 """Blocks that accumulate across files, with their field, number of labels and decoder."""
 _AGENT_ONLY: Final = frozenset({"template", "env_template", "template_config", "exec"})
-_WITHOUT_EFFECT: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
+_IGNORED_SETTINGS: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
 """Settings that Vault's agent shares with its server and does not use."""
 
 
@@ -65,7 +65,7 @@ class _Merger:
         self._api_proxy_names: set[str] = set()
         """The settings that the `api_proxy` block names, even with their default value."""
         self.errors: list[str] = []
-        self._single: dict[str, _Decoder] = {
+        self._single_block_decoders: dict[str, _Decoder] = {
             "vault": connections.decode_vault,
             "auto_auth": partial(decode_auto_auth, environ=environ),
             "cache": connections.decode_cache,
@@ -77,17 +77,17 @@ class _Merger:
 
     def add_source(self, source: ConfigSource) -> None:
         report = NoticeCollector(source.name)
-        ignored = _WITHOUT_EFFECT | _AGENT_ONLY if self._program == "proxy" else _WITHOUT_EFFECT
+        ignored = _IGNORED_SETTINGS | _AGENT_ONLY if self._program == "proxy" else _IGNORED_SETTINGS
         for item in source.tree.items:
             if item.name.lower() in ignored:
                 report.warn(f"{item.name} has no effect in the {self._program}", item.position)
         tree = drop_items(source.tree, ignored)
         with self._collect_errors(report):
-            self._fields |= decode_fields(AgentConfig, tree, report, (*self._single, *_REPEATED))
-        for name in self._single:
+            self._fields |= decode_fields(AgentConfig, tree, report, (*self._single_block_decoders, *_REPEATED_BLOCKS))
+        for name in self._single_block_decoders:
             with self._collect_errors(report):
                 self._add_single(name, tree, report)
-        for name in _REPEATED:
+        for name in _REPEATED_BLOCKS:
             with self._collect_errors(report):
                 self._add_repeated(name, tree, report)
         self._notices += report.notices
@@ -96,7 +96,7 @@ class _Merger:
         block = find_block(tree, name)
         if block is None:
             return
-        value = self._single[name](block, report)
+        value = self._single_block_decoders[name](block, report)
         if name in self._fields and self._fields[name] != value:
             report.warn(f"{name} replaces the whole block at {self._locations[name]}", block.position)
         self._fields[name] = value
@@ -105,7 +105,7 @@ class _Merger:
             self._api_proxy_names = {item.name.lower() for item in block.body.items}
 
     def _add_repeated(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
-        field_name, labels, decode_block = _REPEATED[name]
+        field_name, labels, decode_block = _REPEATED_BLOCKS[name]
         for block in list_blocks(tree, name, labels):
             self._locations.setdefault(name, report.locate(block.position))
             with self._collect_errors(report):

@@ -8,12 +8,12 @@ from strongroom_node.config.report import SourceLocation
 
 
 def find_errors(config: AgentConfig, locations: Mapping[str, SourceLocation]) -> list[str]:
-    """Return a message for each broken rule. `locations` has the location of each top-level block."""
+    """Return a message for each violated rule. `locations` has the location of each top-level block."""
     rules = (*_list_proxy_rules(config), *_list_auth_rules(config), *_list_exec_rules(config))
     errors = [
         f"{locations[block]}: {reason}" if block in locations else reason
-        for is_broken, block, reason in rules
-        if is_broken
+        for is_violated, block, reason in rules
+        if is_violated
     ]
     return errors + list(_find_duplicates(config))
 

@@ -27,11 +27,15 @@ def read_file_mode(name: str, value: Value) -> int:
     """Read a file mode: an octal string, or a number such as `0644` in HCL and `420` in JSON.
 
     Vault reads `644` as decimal and creates a file with mode 0204. Here the digits of a number are octal if it is
-    above 511, or if only that gives a usual mode, as for `400`.
+    above 511, or if only that gives a plausible mode, as for `400`.
     """
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
         number = values.read_integer(name, value)
-        if _AMBIGUOUS_MODE.fullmatch(value.text) and _is_usual_mode(int(value.text, 8)) and not _is_usual_mode(number):
+        if (
+            _AMBIGUOUS_MODE.fullmatch(value.text)
+            and _is_plausible_mode(int(value.text, 8))
+            and not _is_plausible_mode(number)
+        ):
             return int(value.text, 8)
         if 0 <= number <= _PERMISSION_BITS:
             return number
@@ -48,13 +52,13 @@ def warn_about_file_mode(body: ObjectValue, name: str, report: NoticeCollector) 
         if item.name.lower() != name or not isinstance(value, hcl.Literal) or not _AMBIGUOUS_MODE.fullmatch(value.text):
             continue
         mode, octal = read_file_mode(name, value), int(value.text, 8)
-        if mode != octal and (_is_usual_mode(octal) or not _is_usual_mode(mode)):
+        if mode != octal and (_is_plausible_mode(octal) or not _is_plausible_mode(mode)):
             text = f"{name} = {value.text} is read as decimal, and gives the mode {mode:04o}"
             hint = f'write "{mode:04o}" or "{octal:04o}"'
             report.notices.append(ConfigNotice(text, report.locate(item.position), hint))
 
 
-def _is_usual_mode(mode: int) -> bool:
+def _is_plausible_mode(mode: int) -> bool:
     """Return whether the owner can read, each class has at most the rights of the previous, and writers can read."""
     owner, group, other = classes = (mode >> 6, mode >> 3 & 7, mode & 7)
     return 4 <= owner <= 7 and not (group & ~owner or other & ~group) and all(bits & 6 != 2 for bits in classes)

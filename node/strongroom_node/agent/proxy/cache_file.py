@@ -36,7 +36,7 @@ class TemplateLease:
 
 @dataclass(slots=True, repr=False)
 class CacheContents:
-    """What one process passes to the next. The templates' leases belong to the token in `login`."""
+    """The state that one agent process passes to the next. The templates' leases belong to the token in `login`."""
 
     login: bytes = b""
     """The response to the auto-auth login."""
@@ -54,10 +54,10 @@ def decrypt_contents(file: bytes, account_token: bytes) -> CacheContents:
     """Parse the bytes of a cache file. Raises CacheFileInvalid."""
     if not file.startswith(_HEADER) or len(file) > FILE_BYTES_MAX:
         raise CacheFileInvalid("it is not a cache file of this version")
-    nonce_at = len(_HEADER) + _KEY_BYTES
-    key, nonce = file[len(_HEADER) : nonce_at], file[nonce_at : nonce_at + _NONCE_BYTES]
+    nonce_offset = len(_HEADER) + _KEY_BYTES
+    key, nonce = file[len(_HEADER) : nonce_offset], file[nonce_offset : nonce_offset + _NONCE_BYTES]
     try:
-        plaintext = AESGCM(key).decrypt(nonce, file[nonce_at + _NONCE_BYTES :], account_token)
+        plaintext = AESGCM(key).decrypt(nonce, file[nonce_offset + _NONCE_BYTES :], account_token)
         return msgspec.msgpack.decode(plaintext, type=CacheContents)
     except (InvalidTag, ValueError, msgspec.DecodeError):
         raise CacheFileInvalid("it is corrupt, or was written with another service account token") from None

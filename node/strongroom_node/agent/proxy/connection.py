@@ -29,8 +29,8 @@ Handler = Callable[[ProxyRequest, AsyncExitStack], Awaitable[Response | Response
 
 _HOP_BY_HOP_HEADERS: Final = frozenset({"connection", "content-length", "keep-alive", "trailer", "transfer-encoding"})
 _REASONS: Final = {status.value: status.phrase for status in HTTPStatus}
-_CLOSE: Final = ("Connection", "close")
-_UPGRADE: Final = ("Connection", "Upgrade")
+_CLOSE_HEADER: Final = ("Connection", "close")
+_UPGRADE_HEADER: Final = ("Connection", "Upgrade")
 
 
 class _RequestInvalid(Exception):
@@ -57,7 +57,7 @@ class ClientConnection:
             try:
                 await self._serve_requests()
             except _RequestInvalid as error:
-                await self._send_response(error.response, _CLOSE)
+                await self._send_response(error.response, _CLOSE_HEADER)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(LINGER_SECONDS):
                         await self._discard_input()
@@ -126,7 +126,9 @@ class ClientConnection:
     async def _send_stream(self, stream: ResponseStream) -> None:
         """Relay a response as it arrives, and stop when the client disconnects, so that the server frees its slot."""
         is_upgrade = stream.status == 101
-        await self._send(self._build_head(stream.status, stream.header_pairs, [_UPGRADE if is_upgrade else _CLOSE]))
+        await self._send(
+            self._build_head(stream.status, stream.header_pairs, [_UPGRADE_HEADER if is_upgrade else _CLOSE_HEADER])
+        )
         relay = asyncio.create_task(self._relay_upgraded(stream) if is_upgrade else self._relay(stream))
         disconnect = asyncio.create_task(self._relay_input(stream) if is_upgrade else self._discard_input())
         try:

@@ -92,7 +92,7 @@ class LeaseCache:
             self.evict(Eviction("token", previous))
 
     async def check_creator(self, key: str) -> None:
-        """Look up the creator of a cached orphan. Nothing else would reveal that it has expired or was revoked."""
+        """Look up the token that created a cached orphan token, to detect that the creator expired or was revoked."""
         record = entry.record if (entry := self._entries.get(key)) else None
         if record is not None and record.creator and not record.owner:
             await self._watchers.check_token(record.creator, record.namespace)

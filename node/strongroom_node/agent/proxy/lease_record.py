@@ -9,7 +9,9 @@ from strongroom_client.response import Response
 from strongroom_node.agent.proxy.eviction import Eviction
 from strongroom_node.agent.proxy.messages import ProxyRequest
 
-_NOT_ISSUING: Final = re.compile(r"/(auth/token/renew(-self|-accessor)?|sys/(leases/)?renew|sys/wrapping|sys/mfa)(/|$)")
+_UNCACHEABLE_PATHS: Final = re.compile(
+    r"/(auth/token/renew(-self|-accessor)?|sys/(leases/)?renew|sys/wrapping|sys/mfa)(/|$)"
+)
 """Renewals create nothing. Unwrapping and MFA validation succeed only once, which a cache would undo."""
 
 
@@ -59,7 +61,7 @@ def build_record(key: str, request: ProxyRequest, response: Response, unix_time:
         response.status != 200
         or not is_json
         or b'"renewable"' not in response.body
-        or _NOT_ISSUING.search(request.path)
+        or _UNCACHEABLE_PATHS.search(request.path)
     ):
         return None
     try:

@@ -47,11 +47,11 @@ class Listener:
         timeout = None if self._tls is None else HANDSHAKE_TIMEOUT_SECONDS
         async with asyncio.TaskGroup() as tasks:
             with ExitStack() as servers:
-                for bound in self._sockets:
+                for bound_socket in self._sockets:
                     start = asyncio.start_server if self._config.type == "tcp" else asyncio.start_unix_server
                     accept = partial(self._accept, tasks)
                     server = await start(
-                        accept, sock=bound, backlog=BACKLOG, ssl=self._tls, ssl_handshake_timeout=timeout
+                        accept, sock=bound_socket, backlog=BACKLOG, ssl=self._tls, ssl_handshake_timeout=timeout
                     )
                     servers.callback(server.close)
                 _log.info("listening", type=self._config.type, address=self._config.address, tls=self._tls is not None)
@@ -99,7 +99,7 @@ class Listener:
 
 def _bind(config: ListenerConfig, cleanup: ExitStack) -> list[socket.socket]:
     if config.type == "tcp":
-        return [cleanup.enter_context(bound) for bound in bind_tcp(config.host, config.port)]
+        return [cleanup.enter_context(bound_socket) for bound_socket in bind_tcp(config.host, config.port)]
     settings = ListenerSettings(
         socket_mode=config.socket_mode or None, socket_user=config.socket_user, socket_group=config.socket_group
     )

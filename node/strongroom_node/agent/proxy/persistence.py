@@ -60,7 +60,7 @@ class PersistentCache:
             raise AgentFailed(f"persist: cannot read service_account_token_file: {describe_error(error)}") from None
         self._contents = self._import_file()
         self._login = _parse_body(self._contents.login)
-        self._unclaimed = set(self._contents.template_leases)
+        self._unclaimed_lease_keys = set(self._contents.template_leases)
         """The restored leases that no template has requested yet."""
         if auth is not None:
             auth.renewer.subscribe(self._handle_login)
@@ -98,11 +98,11 @@ class PersistentCache:
 
     def get_restored_template_lease(self, key: str) -> TemplateLease | None:
         """Return a restored lease, until `save_lease` is called for its key."""
-        return self._contents.template_leases.get(key) if key in self._unclaimed else None
+        return self._contents.template_leases.get(key) if key in self._unclaimed_lease_keys else None
 
     def save_lease(self, key: str, lease: TemplateLease | None, token: str) -> None:
         """Record the current lease of a template's dependency, or that it has none."""
-        self._unclaimed.discard(key)
+        self._unclaimed_lease_keys.discard(key)
         if self._contents.template_leases.pop(key, None) is not None or lease is not None:
             self._changed.set()
         if lease is not None and token == _get_token(self._login):
@@ -137,8 +137,10 @@ class PersistentCache:
                 return None
             ttl = None
         # Without a lookup, a TTL of one second makes the renewer check the token at once.
-        remaining = ttl if isinstance(ttl, int) and (ttl or not (self._login.auth or {}).get("lease_duration")) else 1
-        return self._login._replace(auth={**(self._login.auth or {}), "lease_duration": remaining})
+        remaining_seconds = (
+            ttl if isinstance(ttl, int) and (ttl or not (self._login.auth or {}).get("lease_duration")) else 1
+        )
+        return self._login._replace(auth={**(self._login.auth or {}), "lease_duration": remaining_seconds})
 
     def _handle_login(self) -> None:
         envelope = None if self._auth is None else self._auth.renewer.envelope
@@ -173,7 +175,7 @@ class _PersistentFetcher(Fetcher):
     async def _resume_lease(self, lease: TemplateLease, token: str) -> FetchResult | None:
         """Return the secret with its remaining TTL, or None if it must be replaced. Raises ClientError in an outage."""
         envelope = _parse_body(lease.body)
-        remaining = lease.fetched_at + envelope.lease_duration - self._runtime.clock.time()
+        remaining_seconds = lease.fetched_at + envelope.lease_duration - self._runtime.clock.time()
         if envelope.renewable:
             body = {"lease_id": envelope.lease_id, "increment": envelope.lease_duration}
             try:
@@ -182,10 +184,12 @@ class _PersistentFetcher(Fetcher):
                 if error.is_transient:
                     raise
                 return None
-            remaining = parse_envelope(response.json()).lease_duration
-        if remaining <= envelope.lease_duration * (1 - self._runtime.config.template_config.lease_renewal_threshold):
+            remaining_seconds = parse_envelope(response.json()).lease_duration
+        if remaining_seconds <= envelope.lease_duration * (
+            1 - self._runtime.config.template_config.lease_renewal_threshold
+        ):
             return None
-        return FetchResult(parse_secret(lease.body), Refresh("lease", remaining), envelope)
+        return FetchResult(parse_secret(lease.body), Refresh("lease", remaining_seconds), envelope)
 
 
 def _parse_body(body: bytes) -> ResponseEnvelope:

@@ -36,7 +36,7 @@ _ACCESS_CHANGE: Final = re.compile(
 
 
 class _EntryKey(NamedTuple):
-    """What identifies an entry. `namespace` is the header's; `path` may lead further down."""
+    """The key of an entry. `namespace` comes from the header; `path` may start with child namespaces."""
 
     token: str
     namespace: str
@@ -114,12 +114,12 @@ class StaticSecretCache:
         return response
 
     def invalidate_after_write(self, request: ProxyRequest) -> None:
-        """Drop what a write may have changed, so that a client reads its own writes before the watch reports them."""
+        """Invalidate the entries that a write may have changed, so that a client always reads its own writes."""
         affects_all = _ACCESS_CHANGE.search(request.path) is not None
-        written = _build_mount_prefix(request.namespace, request.api_path)
+        written_prefix = _build_mount_prefix(request.namespace, request.api_path)
         for entry_key, entry in self._entries.items():
-            cached = _build_mount_prefix(entry_key.namespace, entry_key.path)
-            if affects_all or cached.startswith(written) or written.startswith(cached):
+            cached_prefix = _build_mount_prefix(entry_key.namespace, entry_key.path)
+            if affects_all or cached_prefix.startswith(written_prefix) or written_prefix.startswith(cached_prefix):
                 entry.invalidate()
 
     def evict(self, eviction: Eviction) -> None:
@@ -132,8 +132,8 @@ class StaticSecretCache:
 
     def evict_unused(self) -> None:
         """Close the watches of secrets that have not been read again since their response became too old."""
-        oldest = self._clock.monotonic() - 2 * self._age_seconds_max
-        for entry_key in [entry_key for entry_key, entry in self._entries.items() if entry.fetched_at < oldest]:
+        cutoff = self._clock.monotonic() - 2 * self._age_seconds_max
+        for entry_key in [entry_key for entry_key, entry in self._entries.items() if entry.fetched_at < cutoff]:
             self._remove(entry_key)
 
     def _is_candidate(self, request: ProxyRequest) -> bool:

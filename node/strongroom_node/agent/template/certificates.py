@@ -31,7 +31,7 @@ def parse_bundle(contents: bytes) -> PEMBundle:
     return bundle
 
 
-def bundle_from_secret(secret: Secret) -> PEMBundle:
+def parse_secret_bundle(secret: Secret) -> PEMBundle:
     """Collect the PEM blocks of a response of the PKI engine."""
     data = secret.build_struct().fields["Data"]
     chain = data.get("ca_chain")

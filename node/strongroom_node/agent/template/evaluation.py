@@ -49,7 +49,7 @@ class Result:
     unpaired_keys: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
     missing_values: tuple[str, ...] = ()
-    """Describes the first few places where the output has `<no value>`."""
+    """Describes the first few locations where the output has `<no value>`."""
 
 
 class Template:

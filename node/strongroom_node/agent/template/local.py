@@ -1,4 +1,4 @@
-"""Loads the dependencies that need no server. In this package, only this module performs I/O or calls for it."""
+"""Loads the dependencies that need no server. In this package, all I/O starts in this module."""
 
 import os
 import selectors

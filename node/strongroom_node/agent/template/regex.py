@@ -89,7 +89,7 @@ class Regex:
         """Yield RE2's matches, and charge the CPU time of each search.
 
         A search cannot be interrupted, so the budget must cover its worst case. Charging that for every match would
-        reject ordinary templates, and only the time shows whether a search read one byte or the whole rest.
+        reject ordinary templates, and only the time shows whether a search read one byte or all the remaining text.
         """
         self._budget.require(len(encoded) * self._compiled.programsize // _OPERATIONS_PER_STEP)
         matches = self._compiled.finditer(encoded)

@@ -76,10 +76,10 @@ class MFAValidator:
 
         Raises PermissionDenied with the reasons for the failure.
         """
-        validated: set[str] = set()
+        validated_method_ids: set[str] = set()
         for enforcement in enforcements:
-            if validated.isdisjoint(enforcement.mfa_method_ids):
-                validated.add(await self._satisfy_enforcement(enforcement, user, factors))
+            if validated_method_ids.isdisjoint(enforcement.mfa_method_ids):
+                validated_method_ids.add(await self._satisfy_enforcement(enforcement, user, factors))
 
     async def validate_all(self, names: Iterable[str], user: LoginUser, factors: Factors) -> None:
         """Validate every method, given by name or ID. Raises PermissionDenied with the reason.
@@ -138,12 +138,12 @@ class MFAValidator:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
         username, path = render_username(method, user.identity), f"{records.ATTEMPTS}{method.id}/{user.identity.id}"
         await self._add_failed_attempts(path, 1)
-        started = self._environment.now()
+        started_at = self._environment.now()
         try:
             caller = ServiceUser(username, user.address, passcode)
             await load_validator(method.type)(self._environment, method.settings, caller)
         except WebFailed:
-            if self._environment.now() - started < CONFIRM_TIMEOUT_SECONDS:
+            if self._environment.now() - started_at < CONFIRM_TIMEOUT_SECONDS:
                 await self._add_failed_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:
@@ -205,10 +205,10 @@ def _add_failures(attempts: MFAAttempts, now: float, count: int = 1) -> MFAAttem
     return MFAAttempts(failures=max(0, attempts.failures + count), last=now, used=attempts.used)
 
 
-def _enforce_backoff(attempts: MFAAttempts, allowed: int, first_delay: float, now: float) -> None:
-    remaining_seconds = compute_remaining_backoff(attempts, allowed, first_delay, now)
+def _enforce_backoff(attempts: MFAAttempts, attempts_max: int, first_delay_seconds: float, now: float) -> None:
+    remaining_seconds = compute_remaining_backoff(attempts, attempts_max, first_delay_seconds, now)
     if remaining_seconds > 0:
         raise FactorRejected(
-            f"maximum MFA validation attempts {attempts.failures + 1} exceeded the allowed attempts {allowed}. "
+            f"maximum MFA validation attempts {attempts.failures + 1} exceeded the allowed attempts {attempts_max}. "
             f"Please try again in {math.ceil(remaining_seconds)} seconds"
         )

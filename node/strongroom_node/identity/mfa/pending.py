@@ -19,7 +19,7 @@ PENDING_TTL_SECONDS: Final = 300.0
 """Same value as in Vault; long enough for the user to fetch a phone."""
 _EXPIRED_DELETIONS_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
-_MILLISECONDS: Final = 1000
+_MILLISECONDS_PER_SECOND: Final = 1000
 
 
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
@@ -84,9 +84,9 @@ class PendingLogins:
             changes=changes,
         )
         with self._view.transaction() as tx:
-            for expiry_key in tx.walk(records.DUE, limit=_EXPIRED_DELETIONS_MAX):
-                if int(expiry_key.partition("/")[0], 16) <= now * _MILLISECONDS:
-                    tx.delete(records.DUE + expiry_key)
+            for expiry_key in tx.walk(records.LOGIN_EXPIRY, limit=_EXPIRED_DELETIONS_MAX):
+                if int(expiry_key.partition("/")[0], 16) <= now * _MILLISECONDS_PER_SECOND:
+                    tx.delete(records.LOGIN_EXPIRY + expiry_key)
                     tx.delete(records.LOGIN + expiry_key.partition("/")[2])
             tx.put(records.LOGIN + request_id, _encode(pending))
             tx.put(_build_expiry_key(request_id, pending), b"")
@@ -113,4 +113,4 @@ class PendingLogins:
 
 
 def _build_expiry_key(login_id: str, pending: PendingLogin) -> str:
-    return f"{records.DUE}{math.ceil(pending.expire_time * _MILLISECONDS):016x}/{login_id}"
+    return f"{records.LOGIN_EXPIRY}{math.ceil(pending.expire_time * _MILLISECONDS_PER_SECOND):016x}/{login_id}"

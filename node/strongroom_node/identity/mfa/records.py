@@ -19,7 +19,7 @@ ENFORCEMENT: Final = "enforcement/"
 SECRET: Final = "secret/"
 ATTEMPTS: Final = "tries/"
 LOGIN: Final = "login/"
-DUE: Final = "due/"
+LOGIN_EXPIRY: Final = "due/"
 
 
 class TOTPSettings(msgspec.Struct, frozen=True, kw_only=True, tag="totp"):

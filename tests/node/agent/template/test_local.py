@@ -8,7 +8,7 @@ import trustme
 from support.suites.template_values import build_secret
 
 from strongroom_node.agent.template import FileContents, HostAddress, PluginOutput
-from strongroom_node.agent.template.certificates import bundle_from_secret, parse_bundle
+from strongroom_node.agent.template.certificates import parse_bundle, parse_secret_bundle
 from strongroom_node.agent.template.local import LocalError, load_local
 
 
@@ -62,7 +62,7 @@ def test_pem_bundle_is_parsed_back_from_its_rendered_file():
     response = build_secret(
         ca_chain=[issuer_pem, root_pem], certificate=certificate, issuing_ca=issuer_pem, private_key=key
     )
-    bundle = bundle_from_secret(response)
+    bundle = parse_secret_bundle(response)
     assert (bundle.certificate, bundle.private_key, bundle.ca) == (certificate, key, issuer_pem)
     assert bundle.ca_chain == (issuer_pem, root_pem)
     assert bundle.not_before < bundle.not_after

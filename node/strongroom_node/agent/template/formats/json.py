@@ -36,19 +36,20 @@ def escape_character(match: re.Match[str]) -> str:
     return _SHORT_ESCAPES.get(character) or f"\\u{0xFFFD if is_invalid_byte(character) else ord(character):04x}"
 
 
-def _encode(value: Any, special: re.Pattern[str], indent: str, line_prefix: str) -> str:
+def _encode(value: Any, escape_pattern: re.Pattern[str], indent: str, line_prefix: str) -> str:
     if isinstance(value, Struct) and not isinstance(value, Time) and "String" in value.methods:  # a semantic version
         value = format_value(value)
     if isinstance(value, (Nil, Time)) or not isinstance(value, (list, dict, Struct)):
-        return _encode_scalar(value, special)
+        return _encode_scalar(value, escape_pattern)
     inner_prefix = line_prefix + indent
     if isinstance(value, list):
-        brackets, parts = "[]", [_encode(item, special, indent, inner_prefix) for item in value]
+        brackets, parts = "[]", [_encode(item, escape_pattern, indent, inner_prefix) for item in value]
     else:
         entries = value.fields.items() if isinstance(value, Struct) else sort_items(_stringify_keys(value))
         brackets, colon = "{}", ": " if indent else ":"
         parts = [
-            _encode_scalar(key, special) + colon + _encode(item, special, indent, inner_prefix) for key, item in entries
+            _encode_scalar(key, escape_pattern) + colon + _encode(item, escape_pattern, indent, inner_prefix)
+            for key, item in entries
         ]
     return (
         brackets[0] + inner_prefix + f",{inner_prefix}".join(parts) + line_prefix + brackets[1] if parts else brackets
@@ -59,13 +60,13 @@ def _stringify_keys(mapping: dict[Any, Any]) -> dict[str, Any]:
     return {format_value(key): item for key, item in mapping.items()}
 
 
-def _encode_scalar(value: Any, special: re.Pattern[str]) -> str:
+def _encode_scalar(value: Any, escape_pattern: re.Pattern[str]) -> str:
     if value is None or isinstance(value, Nil):
         return "null"
     if isinstance(value, (int, Number)):
         return format_value(value)
     if isinstance(value, str):
-        return f'"{replace_matches(special, escape_character, value)}"'
+        return f'"{replace_matches(escape_pattern, escape_character, value)}"'
     if isinstance(value, Time):
         return f'"{value.format(RFC3339_NANO)}"'
     if not isinstance(value, float):

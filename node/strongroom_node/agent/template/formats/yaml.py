@@ -40,7 +40,7 @@ _DUMPER: Final = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 _LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _TAG_PREFIX: Final = "tag:yaml.org,2002:"
 _BINARY_LINE_CHARACTERS: Final = 70
-_WORDS: Final[dict[str, object]] = {
+_KEYWORD_VALUES: Final[dict[str, object]] = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"), True),
     **dict.fromkeys(("n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"), False),
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
@@ -49,16 +49,16 @@ _WORDS: Final[dict[str, object]] = {
 }
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]++|[0-9]++(?:\.[0-9]*+)?)(?:[eE][-+]?[0-9]++)?")
 _BASE_60: Final = re.compile(r"[-+]?[0-9][0-9_]*+(?::[0-5]?[0-9])++(?:\.[0-9_]*)?")
-_CLOCK: Final = r"(?:[01]?[0-9]|2[0-3]):[0-5]?[0-9]:[0-5]?[0-9](?:[.,][0-9]+)?"
+_TIME: Final = r"(?:[01]?[0-9]|2[0-3]):[0-5]?[0-9]:[0-5]?[0-9](?:[.,][0-9]+)?"
 _TIMESTAMP: Final = re.compile(
-    rf"([0-9]{{4}})-([0-9]{{1,2}})-([0-9]{{1,2}})(?:[Tt]{_CLOCK}(?:Z|[-+][0-9]{{2}}:[0-9]{{2}})| +{_CLOCK})?"
+    rf"([0-9]{{4}})-([0-9]{{1,2}})-([0-9]{{1,2}})(?:[Tt]{_TIME}(?:Z|[-+][0-9]{{2}}:[0-9]{{2}})| +{_TIME})?"
 )
 
 
-def _resolve(text: str) -> Any:
+def _resolve_plain_scalar(text: str) -> Any:
     """Return the value of a plain scalar."""
-    if text in _WORDS:
-        return _WORDS[text]
+    if text in _KEYWORD_VALUES:
+        return _KEYWORD_VALUES[text]
     if text[0] not in "+-.0123456789":
         return text
     digits = text if text[0] == "." else text.replace("_", "")
@@ -78,17 +78,21 @@ def _is_timestamp(text: str) -> bool:
 def _compare_strings(left: str, right: str) -> int:
     """Compare in natural order: `a2` comes before `a10`, and any other character before a letter."""
     start = sum(1 for _ in takewhile(bool, map(str.__eq__, left, right)))
-    first, second = left[start : start + 1], right[start : start + 1]
-    if not first or not second:
+    left_character, right_character = left[start : start + 1], right[start : start + 1]
+    if not left_character or not right_character:
         return len(left) - len(right)
-    if first.isalpha() or second.isalpha():
-        return -1 if (first.isalpha(), first) < (second.isalpha(), second) else 1
+    if left_character.isalpha() or right_character.isalpha():
+        return -1 if (left_character.isalpha(), left_character) < (right_character.isalpha(), right_character) else 1
     follows_digit = left[:start].rstrip("0")[-1:].isdecimal()
 
     def rank(text: str) -> tuple[int, int, str]:
-        rest = text[start : start + 18]  # more digits would overflow Go's integer
-        digits = rest[: len(rest) - len(rest.lstrip("0123456789"))]
-        return int(("1" if follows_digit and "0" in {first, second} else "0") + digits), len(digits), rest[0]
+        suffix = text[start : start + 18]  # more digits would overflow Go's integer
+        digits = suffix[: len(suffix) - len(suffix.lstrip("0123456789"))]
+        return (
+            int(("1" if follows_digit and "0" in {left_character, right_character} else "0") + digits),
+            len(digits),
+            suffix[0],
+        )
 
     return -1 if rank(left) < rank(right) else 1
 
@@ -153,7 +157,7 @@ def _build_string_event(text: str) -> yaml.ScalarEvent:
         if len(text) >= _BINARY_LINE_CHARACTERS:
             text = re.sub(f".{{1,{_BINARY_LINE_CHARACTERS}}}", "\\g<0>\n", text)
         return yaml.ScalarEvent(None, _TAG_PREFIX + "binary", (False, False), text, style="|" if "\n" in text else None)
-    is_ambiguous = not isinstance(_resolve(text), str) or _is_timestamp(text) or _BASE_60.fullmatch(text)
+    is_ambiguous = not isinstance(_resolve_plain_scalar(text), str) or _is_timestamp(text) or _BASE_60.fullmatch(text)
     return yaml.ScalarEvent(
         None, None, (True, True), text, style="|" if "\n" in text else '"' if is_ambiguous else None
     )
@@ -226,6 +230,6 @@ def _read_scalar(event: yaml.ScalarEvent) -> Any:
     if tag == "binary":
         return from_bytes(base64.b64decode(event.value))
     if tag in {"bool", "int", "float", "null"} or not (tag or event.style):
-        value = _resolve(event.value)
+        value = _resolve_plain_scalar(event.value)
         return float(value) if tag == "float" and type(value) is int else value
     return event.value

@@ -112,7 +112,7 @@ def _generate_key(context: FunctionContext, kind: str) -> str:
     return generate_key(kind)
 
 
-def _build_pair(context: FunctionContext, certificate: str, key: str) -> Struct:
+def _build_custom_certificate(context: FunctionContext, certificate: str, key: str) -> Struct:
     from strongroom_node.agent.template.local_certificates import load_pair  # noqa: PLC0415
 
     context.budget.spend(_SIGNATURE_STEPS)
@@ -121,7 +121,7 @@ def _build_pair(context: FunctionContext, certificate: str, key: str) -> Struct:
     return Struct(_CERTIFICATE_TYPE, fields)
 
 
-def _issue(context: FunctionContext, name: str, days: int, **options: Any) -> Struct:
+def _issue_certificate(context: FunctionContext, name: str, days: int, **options: Any) -> Struct:
     from strongroom_node.agent.template.local_certificates import create_certificate  # noqa: PLC0415
 
     context.budget.spend(_SIGNATURE_STEPS)
@@ -136,36 +136,36 @@ def _read_issuer(ca: Any) -> tuple[str, str]:
 
 
 def _create_ca(context: FunctionContext, name: str, days: int) -> Struct:
-    return _issue(context, name, days, is_ca=True)
+    return _issue_certificate(context, name, days, is_ca=True)
 
 
 def _create_ca_with_key(context: FunctionContext, name: str, days: int, key: str) -> Struct:
-    return _issue(context, name, days, is_ca=True, key_pem=key)
+    return _issue_certificate(context, name, days, is_ca=True, key_pem=key)
 
 
 def _self_sign(context: FunctionContext, name: str, ips: list[Any], hosts: list[Any], days: int) -> Struct:
-    return _issue(context, name, days, ips=ips, hosts=hosts)
+    return _issue_certificate(context, name, days, ips=ips, hosts=hosts)
 
 
 def _self_sign_with_key(
     context: FunctionContext, name: str, ips: list[Any], hosts: list[Any], days: int, key: str
 ) -> Struct:
-    return _issue(context, name, days, ips=ips, hosts=hosts, key_pem=key)
+    return _issue_certificate(context, name, days, ips=ips, hosts=hosts, key_pem=key)
 
 
 def _sign(context: FunctionContext, name: str, ips: list[Any], hosts: list[Any], days: int, ca: Any) -> Struct:
-    return _issue(context, name, days, ips=ips, hosts=hosts, issuer=_read_issuer(ca))
+    return _issue_certificate(context, name, days, ips=ips, hosts=hosts, issuer=_read_issuer(ca))
 
 
 def _sign_with_key(
     context: FunctionContext, name: str, ips: list[Any], hosts: list[Any], days: int, ca: Any, key: str
 ) -> Struct:
-    return _issue(context, name, days, ips=ips, hosts=hosts, issuer=_read_issuer(ca), key_pem=key)
+    return _issue_certificate(context, name, days, ips=ips, hosts=hosts, issuer=_read_issuer(ca), key_pem=key)
 
 
 CRYPTO_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_bcrypt": _hash_password,
-    "sprig_buildCustomCert": _build_pair,
+    "sprig_buildCustomCert": _build_custom_certificate,
     "sprig_decryptAES": _decrypt,
     "sprig_derivePassword": _derive_password,
     "sprig_encryptAES": _encrypt,

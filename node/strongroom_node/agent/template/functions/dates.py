@@ -9,7 +9,7 @@ from strongroom_node.agent.template.functions.context import FunctionContext
 from strongroom_node.agent.template.functions.numbers import parse_int_or_zero
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.time_parser import parse_time
-from strongroom_node.gotemplate.times import RFC3339, ZERO_SECONDS, Time, require_time
+from strongroom_node.gotemplate.times import RFC3339, ZERO_TIME_UNIX_SECONDS, Time, require_time
 from strongroom_node.gotemplate.values import INT_MAX, INT_MIN, Int64, is_integer, wrap_int64
 
 _DURATION: Final = re.compile(r"[-+]?(?:0|(?:[0-9.]{1,40}+(?:[nuµμm]?s|m|h))++)")
@@ -73,7 +73,7 @@ def _parse_duration(text: str) -> int:
 
 
 def _format_seconds(seconds: Any) -> str:
-    """Format seconds as a duration. As in Sprig, only a string or an `int64` counts."""
+    """Format seconds as a duration. As in Sprig, any type but a string or an `int64` is 0."""
     number = parse_int_or_zero(seconds) if type(seconds) is str else seconds if isinstance(seconds, Int64) else 0
     return format_duration(wrap_int64(number * SECOND))
 
@@ -85,7 +85,7 @@ def _add_duration(duration: str, date: Any) -> Time:
 def _parse_time_or_zero(layout: str, text: str) -> Time:
     with suppress(FunctionError):
         return parse_time(layout, text)
-    return Time(ZERO_SECONDS * SECOND)
+    return Time(ZERO_TIME_UNIX_SECONDS * SECOND)
 
 
 def _format_unix_time(date: Any) -> str:

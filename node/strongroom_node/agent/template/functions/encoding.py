@@ -32,12 +32,12 @@ def _find_base64_error(text: str, symbols: str) -> int | None:
         return end - remainder if remainder else None
     if invalid[0] != "=" or remainder < 2:
         return end
-    rest = text[end + 1 :].lstrip("\r\n")
+    trailing_text = text[end + 1 :].lstrip("\r\n")
     if remainder == 2:
-        if not rest.startswith("="):
-            return len(text) - len(rest) - bool(rest)
-        rest = rest[1:].lstrip("\r\n")
-    return len(text) - len(rest) if rest else None
+        if not trailing_text.startswith("="):
+            return len(text) - len(trailing_text) - bool(trailing_text)
+        trailing_text = trailing_text[1:].lstrip("\r\n")
+    return len(text) - len(trailing_text) if trailing_text else None
 
 
 def _decode(text: str, symbols: str, prefix: str) -> str:
@@ -55,7 +55,7 @@ def _decode_base64_url(text: str) -> str:
     return _decode(text, "-_", "base64URLDecode: ")
 
 
-def _decode_base64_or_describe(text: str) -> str:
+def _decode_base64_or_error_text(text: str) -> str:
     """Decode as Sprig does, whose result is the error message if the text is not base64."""
     try:
         return _decode(text, "+/", "")
@@ -67,7 +67,7 @@ def _encode_base32(text: str) -> str:
     return base64.b32encode(to_bytes(text)).decode()
 
 
-def _decode_base32_or_describe(text: str) -> str:
+def _decode_base32_or_error_text(text: str) -> str:
     text = text.replace("\r", "").replace("\n", "")
     with suppress(ValueError):
         return from_bytes(base64.b32decode(text))
@@ -173,9 +173,9 @@ ENCODING_FUNCTIONS: Final[dict[str, Function]] = {
     "spew_sdump": _dump,
     "spew_sprintf": sprintf,
     "sprig_adler32sum": _compute_adler32,
-    "sprig_b32dec": _decode_base32_or_describe,
+    "sprig_b32dec": _decode_base32_or_error_text,
     "sprig_b32enc": _encode_base32,
-    "sprig_b64dec": _decode_base64_or_describe,
+    "sprig_b64dec": _decode_base64_or_error_text,
     "sprig_b64enc": _encode_base64,
     "sprig_fromJson": _parse_json_or_nil,
     "sprig_sha1sum": _build_hash("sha1"),

@@ -99,10 +99,10 @@ class ExternalFunctions:
             if len(self._used) >= DEPENDENCIES_MAX:
                 raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
             value = self._values.get(dependency)
-            has_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
-            if value is None and has_effect and (self._is_read_missing or self.lost_keys):
-                return None  # its arguments may stem from the missing value, so it waits for the next evaluation
-            self._is_read_missing |= value is None and not has_effect
+            has_side_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
+            if value is None and has_side_effect and (self._is_read_missing or self.lost_keys):
+                return None  # its arguments may depend on the missing value, so it waits for the next evaluation
+            self._is_read_missing |= value is None and not has_side_effect
             if isinstance(dependency, PKICertificate) and isinstance(value, PEMBundle):
                 _, accessed_fields = self.certificates[dependency] = (value, set())
                 self._used[dependency] = value.build_struct(accessed_fields)

@@ -109,7 +109,7 @@ def _build_arithmetic(name: str, operate: Callable[[Any, Any], Any]) -> Function
     return calculate
 
 
-def _build_choice(name: str, prefer: Callable[[Any, Any], bool]) -> Function:
+def _build_min_or_max(name: str, prefer: Callable[[Any, Any], bool]) -> Function:
     def choose(right: Any, left: Any) -> Any:
         left, right = _check_operand(name, left), _check_operand(name, right)
         result = left if prefer(left, right) else right
@@ -129,11 +129,11 @@ def _loop(*bounds: Any) -> Channel:
     return Channel(*numbers[-2:])
 
 
-def _count_until(stop: int) -> IntList:
-    return _count_by_step(0, stop, -1 if stop < 0 else 1)
+def _build_range_until(stop: int) -> IntList:
+    return _build_range(0, stop, -1 if stop < 0 else 1)
 
 
-def _count_by_step(start: int, stop: int, step: int) -> IntList:
+def _build_range(start: int, stop: int, step: int) -> IntList:
     if not step:
         return IntList()
     check_items((stop - start) // step)
@@ -141,12 +141,12 @@ def _count_by_step(start: int, stop: int, step: int) -> IntList:
 
 
 def _format_sequence(*bounds: int) -> str:
-    """Count as the program `seq` does, with an end, a start and an end, or a step between the two."""
+    """Format a sequence as the program `seq` does. The bounds are `end`, `start end` or `start step end`."""
     if not 1 <= len(bounds) <= 3:
         return ""
     start, end = bounds[0] if len(bounds) > 1 else 1, bounds[-1]
     direction = -1 if end < start else 1
-    return " ".join(map(str, _count_by_step(start, end + direction, bounds[1] if len(bounds) == 3 else direction)))
+    return " ".join(map(str, _build_range(start, end + direction, bounds[1] if len(bounds) == 3 else direction)))
 
 
 def parse_int_or_zero(text: str) -> int:
@@ -236,7 +236,7 @@ def _increment_float(value: Any) -> Any:
     return _sum_floats(value, 1)
 
 
-def _build_float_choice(choose: Callable[[list[float]], float]) -> Function:
+def _build_float_min_or_max(choose: Callable[[list[float]], float]) -> Function:
     def calculate(first: Any, *operands: Any) -> float:
         numbers = [_cast_float(value) for value in (first, *operands)]
         return math.nan if any(map(math.isnan, numbers)) else choose(numbers)
@@ -259,8 +259,8 @@ def _round(value: Any, places: int, *thresholds: Any) -> float:
         raise FunctionError("wrong type for value; expected float64")
     scale = 10.0 ** min(max(places, -308), 308)
     scaled = scale * _cast_float(value)
-    is_up = math.modf(scaled)[0] >= (thresholds[0] if thresholds else 0.5)
-    return (_round_up(scaled) if is_up else _round_down(scaled)) / scale
+    rounds_up = math.modf(scaled)[0] >= (thresholds[0] if thresholds else 0.5)
+    return (_round_up(scaled) if rounds_up else _round_down(scaled)) / scale
 
 
 NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
@@ -269,8 +269,8 @@ NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "multiply": _build_arithmetic("multiply", operator.mul),
     "divide": _build_arithmetic("divide", _divide),
     "modulo": _build_arithmetic("modulo", _take_remainder),
-    "minimum": _build_choice("minimum", operator.lt),
-    "maximum": _build_choice("maximum", operator.gt),
+    "minimum": _build_min_or_max("minimum", operator.lt),
+    "maximum": _build_min_or_max("maximum", operator.gt),
     "loop": _loop,
     "parseBool": _parse_bool,
     "parseFloat": _parse_float,
@@ -289,16 +289,16 @@ NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_int64": _cast_int64,
     "sprig_atoi": parse_int_or_zero,
     "sprig_toDecimal": _parse_octal,
-    "sprig_until": _count_until,
-    "sprig_untilStep": _count_by_step,
+    "sprig_until": _build_range_until,
+    "sprig_untilStep": _build_range,
     "sprig_seq": _format_sequence,
     "sprig_addf": _sum_floats,
     "sprig_add1f": _increment_float,
     "sprig_subf": _build_decimal_fold(operator.sub),
     "sprig_mulf": _build_decimal_fold(operator.mul),
     "sprig_divf": _build_decimal_fold(_divide_decimals),
-    "sprig_maxf": _build_float_choice(max),
-    "sprig_minf": _build_float_choice(min),
+    "sprig_maxf": _build_float_min_or_max(max),
+    "sprig_minf": _build_float_min_or_max(min),
     "sprig_ceil": _round_up,
     "sprig_floor": _round_down,
     "sprig_round": _round,

@@ -58,19 +58,19 @@ def _normalize_userinfo(userinfo: str) -> str:
 def _parse_url(url: str) -> dict[str, Any]:
     check_items(len(url))
     parts: dict[str, Any] = dict.fromkeys(_URL_PARTS, "")
-    rest, _, fragment = url.partition("#")
-    if re.search("[\0-\x1f\x7f]", rest):
+    remainder, _, fragment = url.partition("#")
+    if re.search("[\0-\x1f\x7f]", remainder):
         raise FunctionError("unable to parse url: invalid control character in URL")
-    if scheme := _SCHEME.match(rest):
-        parts["scheme"], rest = scheme[0][:-1].lower(), rest[scheme.end() :]
-    rest, _, parts["query"] = rest.partition("?")
+    if scheme := _SCHEME.match(remainder):
+        parts["scheme"], remainder = scheme[0][:-1].lower(), remainder[scheme.end() :]
+    remainder, _, parts["query"] = remainder.partition("?")
     parts["fragment"] = _unescape(fragment)
-    if scheme and not rest.startswith("/"):
-        return parts | {"opaque": rest}
-    if ":" in rest.partition("/")[0]:
+    if scheme and not remainder.startswith("/"):
+        return parts | {"opaque": remainder}
+    if ":" in remainder.partition("/")[0]:
         raise FunctionError("unable to parse url: first path segment in URL cannot contain colon")
-    if rest.startswith("//") and (scheme or not rest.startswith("///")):
-        authority, slash, path = rest[2:].partition("/")
+    if remainder.startswith("//") and (scheme or not remainder.startswith("///")):
+        authority, slash, path = remainder[2:].partition("/")
         userinfo, _, host = authority.rpartition("@")
         hostname, has_port = _PORT.subn("", host)
         match = _HOSTNAME.fullmatch(hostname)
@@ -78,8 +78,8 @@ def _parse_url(url: str) -> dict[str, Any]:
             raise FunctionError("unable to parse url: invalid host or port")
         parts["userinfo"] = _normalize_userinfo(userinfo)
         parts |= {"host": _unescape(host), "hostname": _unescape(match[1] or match[2] or "")}
-        rest = slash + path
-    return parts | {"path": _unescape(rest)}
+        remainder = slash + path
+    return parts | {"path": _unescape(remainder)}
 
 
 def _join_url(parts: dict[str, Any]) -> str:

@@ -67,26 +67,28 @@ def _parse_version(text: str) -> Struct:
 
 
 def _satisfies(version: _Version, operator: str, pattern: str, prerelease: str) -> bool:
-    """Check one comparison. The parts of the pattern from the first wildcard or missing part on match anything."""
+    """Check one comparison. A wildcard or missing part of the pattern, and every later part, matches anything."""
     parts = re.split(r"(?:^|\.)[xX*](?:\.|$)", pattern)[0]
-    count = len(parts.split(".")) if parts else 0
+    part_count = len(parts.split(".")) if parts else 0
     bound = _Version((parts or "0") + prerelease)
     order = version.compare(bound)
 
     def has_prefix(length: int) -> bool:
         return version.numbers[:length] == bound.numbers[:length]
 
-    is_match = order == 0 if count == 3 else has_prefix(count)
+    is_match = order == 0 if part_count == 3 else has_prefix(part_count)
     first_nonzero = next((index for index, number in enumerate(bound.numbers, 1) if number), 3)
     return {
         "=": is_match and order >= 0,
-        "!=": not is_match or (count == 2 and version.prerelease != bound.prerelease) if count else order != 0,
-        ">": order > 0 and not (is_match and count),
+        "!=": not is_match or (part_count == 2 and version.prerelease != bound.prerelease)
+        if part_count
+        else order != 0,
+        ">": order > 0 and not (is_match and part_count),
         "<": order < 0,
         ">=": order >= 0,
-        "<=": order <= 0 or (is_match if count else has_prefix(2)),
-        "~": order >= 0 and has_prefix(0 if count == 3 and not any(bound.numbers) else min(count, 2)),
-        "^": order >= 0 and has_prefix(min(first_nonzero, count or 3)),
+        "<=": order <= 0 or (is_match if part_count else has_prefix(2)),
+        "~": order >= 0 and has_prefix(0 if part_count == 3 and not any(bound.numbers) else min(part_count, 2)),
+        "^": order >= 0 and has_prefix(min(first_nonzero, part_count or 3)),
     }[{"": "=", "=>": ">=", "=<": "<=", "~>": "~"}.get(operator, operator)]
 
 

@@ -30,7 +30,7 @@ def _swap_case(text: str) -> str:
 
 
 def _read_as_latin1(text: str) -> str:
-    """Treat each byte as a character. Sprig does so in `initials` and `nospace`, which garbles other than ASCII."""
+    """Treat each byte as a character. Sprig does so in `initials` and `nospace`, which garbles non-ASCII text."""
     return to_bytes(text).decode("latin-1")
 
 
@@ -46,7 +46,7 @@ def _remove_spaces(text: str) -> str:
 
 
 def _to_pascal_case(text: str) -> str:
-    """Capitalize each word, and remove one connector before it. A word in capitals becomes an ordinary one."""
+    """Capitalize each word, and remove one connector before it. A word in all capitals keeps only its first."""
     check_items(len(text))
     runs = ["".join(run) for _, run in groupby(text, _CONNECTORS.__contains__)]
     parts = []

@@ -80,7 +80,7 @@ class InterfaceAddress(Struct):
         """The methods that templates may call, by their Go names."""
         return {"Attr": self.read_attribute, "String": lambda: f"{self.read_attribute('string')} {{{self.name}}}"}
 
-    def move_to(self, number: int, prefix_length: int) -> "InterfaceAddress":
+    def with_address(self, number: int, prefix_length: int) -> "InterfaceAddress":
         """Return another address on the same interface."""
         address = type(self.address)((number, prefix_length))
         return InterfaceAddress(address, self.name, self.flags, has_default_route=self.has_default_route)
@@ -99,7 +99,7 @@ class InterfaceAddress(Struct):
         """Return an attribute as text. Raises FunctionError if this type of address lacks it."""
         ip, network = self.address.ip, self.address.network
         is_ipv4, bits = ip.version == 4, ip.max_prefixlen
-        reserved = is_ipv4 and network.prefixlen < 31
+        has_reserved_addresses = is_ipv4 and network.prefixlen < 31
         attributes: dict[str, object] = {
             "name": self.name,
             "flags": "|".join(flag for flag, bit in FLAGS.items() if self.flags & bit) or "0",
@@ -113,8 +113,8 @@ class InterfaceAddress(Struct):
             "mask_bits": network.prefixlen,
             "binary": f"{int(ip):0{bits}b}",
             "hex": ip.packed.hex(),
-            "first_usable": network.network_address + reserved,
-            "last_usable": network.broadcast_address - reserved,
+            "first_usable": network.network_address + has_reserved_addresses,
+            "last_usable": network.broadcast_address - has_reserved_addresses,
             "octets": " ".join(map(str, ip.packed)),
             "size": network.num_addresses,
             f"uint{bits}": int(ip),

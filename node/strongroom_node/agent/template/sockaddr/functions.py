@@ -58,13 +58,13 @@ def evaluate_expression(expression: str, addresses: Sequence[InterfaceAddress]) 
         "GetDefaultInterfaces": lambda: _Addresses(interface for interface in host if interface.has_default_route),
         "GetPrivateInterfaces": lambda: _rank_routable(host, is_private=True),
         "GetPublicInterfaces": lambda: _rank_routable(host, is_private=False),
-        "GetPrivateIP": lambda *_ignored: _read_first("address", _rank_routable(host, is_private=True)),
-        "GetPublicIP": lambda *_ignored: _read_first("address", _rank_routable(host, is_private=False)),
+        "GetPrivateIP": lambda *_ignored: _read_first_attribute("address", _rank_routable(host, is_private=True)),
+        "GetPublicIP": lambda *_ignored: _read_first_attribute("address", _rank_routable(host, is_private=False)),
         "GetPrivateIPs": lambda: _join_ips(_select_routable(host, is_private=True)),
         "GetPublicIPs": lambda: _join_ips(_select_routable(host, is_private=False)),
         "GetInterfaceIP": lambda pattern: _find_interface_ip(_include("name", str(pattern), host)),
         "GetInterfaceIPs": lambda pattern: _join_ips(_include("name", str(pattern), host)),
-        "attr": _read_first,
+        "attr": _read_first_attribute,
         "exclude": _exclude,
         "include": _include,
         "join": _join,
@@ -72,7 +72,7 @@ def evaluate_expression(expression: str, addresses: Sequence[InterfaceAddress]) 
         "math": _calculate,
         "offset": _skip,
         "sort": _sort,
-        "unique": _drop_repeats,
+        "unique": _drop_adjacent_duplicates,
     }
     tree = parse("{{ " + expression + " }}", functions, syntax=Syntax(is_lenient=True))
     return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render(host)
@@ -99,10 +99,10 @@ def _join_ips(addresses: _Addresses) -> str:
 def _find_interface_ip(addresses: _Addresses) -> str:
     """Return the first forwardable address. Unlike go-sockaddr, fall back to a loopback address."""
     candidates = _include("flag", "forwardable", addresses) or _include("flag", "loopback", addresses)
-    return _read_first("address", _sort("type,size", candidates))
+    return _read_first_attribute("address", _sort("type,size", candidates))
 
 
-def _read_first(attribute: str, value: Any) -> str:
+def _read_first_attribute(attribute: str, value: Any) -> str:
     addresses = [value] if isinstance(value, InterfaceAddress) else _check_addresses(value)
     return addresses[0].read_attribute(attribute) if addresses else ""
 
@@ -123,7 +123,7 @@ def _skip(count: int, addresses: Any) -> _Addresses:
     return _Addresses(addresses[count:])
 
 
-def _drop_repeats(attribute: str, addresses: Any) -> _Addresses:
+def _drop_adjacent_duplicates(attribute: str, addresses: Any) -> _Addresses:
     name = {"address": "string", "name": "name"}.get(attribute.lower())
     if name is None:
         raise FunctionError('unsupported unique constraint "{}"', attribute)
@@ -225,15 +225,15 @@ def _calculate(operation: str, value: str, addresses: Any) -> _Addresses:
     pattern = {"address": "[+-][0-9]{1,19}", "network": "[+-][0-9]{1,19}", "mask": "[0-9]{1,3}"}.get(name)
     if pattern is None or not re.fullmatch(pattern, value):
         raise FunctionError('invalid math operation "{}" or value "{}"; an offset needs a sign', operation, value)
-    return _Addresses(_move(interface, name, int(value)) for interface in _check_addresses(addresses))
+    return _Addresses(_apply_math(interface, name, int(value)) for interface in _check_addresses(addresses))
 
 
-def _move(address: InterfaceAddress, operation: str, number: int) -> InterfaceAddress:
+def _apply_math(address: InterfaceAddress, operation: str, number: int) -> InterfaceAddress:
     ip, network, bits = int(address.address.ip), address.address.network, address.address.max_prefixlen
     if operation == "address":
-        return address.move_to((ip + number) % (1 << bits), network.prefixlen)
+        return address.with_address((ip + number) % (1 << bits), network.prefixlen)
     if operation == "network":
-        return address.move_to(int(network.network_address) + number % network.num_addresses, network.prefixlen)
+        return address.with_address(int(network.network_address) + number % network.num_addresses, network.prefixlen)
     if number > bits:
         raise FunctionError(f"the mask must be between 0 and {bits}")
-    return address.move_to(ip >> bits - number << bits - number, min(number, network.prefixlen))
+    return address.with_address(ip >> bits - number << bits - number, min(number, network.prefixlen))

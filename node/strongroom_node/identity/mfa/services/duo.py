@@ -21,14 +21,16 @@ from strongroom_node.identity.mfa.services.service import (
     require_success,
 )
 
-_PREAUTH: Final = "/auth/v2/preauth"
-_AUTH: Final = "/auth/v2/auth"
+_PREAUTH_PATH: Final = "/auth/v2/preauth"
+_AUTH_PATH: Final = "/auth/v2/auth"
 
 
 async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller: ServiceUser) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     user_fields = {"username": caller.username}
-    preauth_result = get_nested(await _call_api(environment, settings, _PREAUTH, user_fields), "response", "result")
+    preauth_result = get_nested(
+        await _call_api(environment, settings, _PREAUTH_PATH, user_fields), "response", "result"
+    )
     if preauth_result == "allow":
         return  # Duo's policy lets this user bypass MFA
     if preauth_result != "auth":
@@ -41,7 +43,7 @@ async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller
     else:
         parameters |= {"factor": "push", "device": "auto", "pushinfo": settings.push_info}
     parameters = {name: value for name, value in parameters.items() if value}
-    result = get_nested(await _call_api(environment, settings, _AUTH, parameters), "response", "result")
+    result = get_nested(await _call_api(environment, settings, _AUTH_PATH, parameters), "response", "result")
     if result != "allow":
         raise FactorRejected("the login was not confirmed at Duo")
 
@@ -71,7 +73,7 @@ def encode_form(fields: Mapping[str, str]) -> str:
 
 def build_authorization(settings: DuoSettings, method: str, path: str, body: str, date: str) -> str:
     """Return the Authorization header, with an HMAC over the date, method, host, path and fields."""
-    signed = f"{date}\n{method.upper()}\n{settings.api_hostname.lower()}\n{path}\n{body}"
+    canonical_request = f"{date}\n{method.upper()}\n{settings.api_hostname.lower()}\n{path}\n{body}"
     # Duo's signature has always used SHA-1, which is not broken as an HMAC.
-    mac = hmac.new(settings.secret_key.encode(), signed.encode(), sha1).hexdigest()
+    mac = hmac.new(settings.secret_key.encode(), canonical_request.encode(), sha1).hexdigest()
     return "Basic " + b64encode(f"{settings.integration_key}:{mac}".encode()).decode()

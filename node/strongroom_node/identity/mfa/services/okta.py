@@ -19,18 +19,18 @@ from strongroom_node.identity.mfa.services.service import (
 )
 from strongroom_node.sdk.web.response import WebDisconnected
 
-_POLL_SECONDS: Final = 1.0
+_POLL_INTERVAL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404
 
 
 async def confirm(environment: ServiceEnvironment, settings: OktaSettings, caller: ServiceUser) -> None:
     """Send a push notification to the user's device and poll for the result."""
-    user = await _fetch_user_id(environment, settings, caller.username)
-    factors = await _call_api(environment, settings, "GET", f"users/{user}/factors")
+    user_id = await _fetch_user_id(environment, settings, caller.username)
+    factors = await _call_api(environment, settings, "GET", f"users/{user_id}/factors")
     factor = next((_quote_id(item) for item in factors if _is_push(item)), "") if isinstance(factors, list) else ""
     if not factor:
         raise FactorRejected("this user has no device enrolled for Okta Verify push")
-    factor_path = f"users/{user}/factors/{factor}"
+    factor_path = f"users/{user_id}/factors/{factor}"
     response = await _call_api(environment, settings, "POST", f"{factor_path}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
@@ -38,7 +38,7 @@ async def confirm(environment: ServiceEnvironment, settings: OktaSettings, calle
     while (
         (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < deadline
     ):
-        await environment.sleep(_POLL_SECONDS)
+        await environment.sleep(_POLL_INTERVAL_SECONDS)
         response = await _call_api(environment, settings, "GET", f"{factor_path}/transactions/{transaction}")
     if result != "SUCCESS":
         raise FactorRejected("the login was not confirmed at Okta")
@@ -46,13 +46,13 @@ async def confirm(environment: ServiceEnvironment, settings: OktaSettings, calle
 
 async def _fetch_user_id(environment: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
     if settings.primary_email:
-        item = await _find_user_by_email(environment, settings, username)
+        user = await _find_user_by_email(environment, settings, username)
     else:
-        item = await _call_api(environment, settings, "GET", f"users/{quote(username, safe='')}")
-    user = _quote_id(item)
-    if not user:
+        user = await _call_api(environment, settings, "GET", f"users/{quote(username, safe='')}")
+    user_id = _quote_id(user)
+    if not user_id:
         raise FactorRejected("Okta does not know this user")
-    return user
+    return user_id
 
 
 async def _find_user_by_email(environment: ServiceEnvironment, settings: OktaSettings, email: str) -> Any:

@@ -22,8 +22,8 @@ from strongroom_node.identity.mfa.services.service import (
 )
 from strongroom_node.sdk.web import WebFailed
 
-_VERSION: Final = "4.9"
-_SUCCESS: Final = 200
+_API_VERSION: Final = "4.9"
+_SUCCESS_ERROR_ID: Final = 200
 _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=False)
 
 
@@ -39,7 +39,7 @@ async def confirm(environment: ServiceEnvironment, settings: PingIDSettings, cal
         ),
         seconds=CONFIRM_TIMEOUT_SECONDS,
     )
-    if get_nested(verify_response(settings, response.body), "responseBody", "errorId") != _SUCCESS:
+    if get_nested(verify_response(settings, response.body), "responseBody", "errorId") != _SUCCESS_ERROR_ID:
         raise FactorRejected("the login was not confirmed at PingID")
 
 
@@ -50,7 +50,7 @@ def _build_request_header(environment: ServiceEnvironment, settings: PingIDSetti
         "orgAlias": settings.org_alias,
         "secretKey": settings.token,
         "timestamp": now.strftime("%Y-%m-%d %H:%M:%S.") + f"{now.microsecond // 1000:03d}",
-        "version": _VERSION,
+        "version": _API_VERSION,
     }
 
 
