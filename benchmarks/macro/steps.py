@@ -18,7 +18,7 @@ FUNCTIONS = {
     ("core/pipeline.py", "_resolve_create_or_update"): "engine",
     ("core/pipeline.py", "_authorize"): "policy",
     ("core/pipeline.py", "_call_engine"): "engine",
-    ("core/pipeline.py", "_finish"): "lease, login, wrap",
+    ("core/pipeline.py", "_postprocess_response"): "lease, login, wrap",
     ("core/pipeline.py", "handle"): "pipeline itself",
 }
 FILES = (

@@ -25,8 +25,8 @@ class PolicySource(NamedTuple):
 class ACLResolver:
     """Compiles the policies of a token together with those of its entity.
 
-    Use it for everything about a caller. In other namespaces than root, a subclass also knows the tokens of ancestors,
-    which the namespace's own stores do not.
+    Use it for everything about a caller. In other namespaces than root, a subclass also resolves the tokens of
+    ancestors, which are not in the namespace's own stores.
     """
 
     def __init__(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> None:
@@ -89,6 +89,8 @@ class ACLResolver:
 
     async def load_spelling(self, acl: ACL, spelling: Spelling) -> ACL:
         """Return `acl.with_spelling(spelling)`, yielding to other requests while a slow compilation runs."""
-        for layer_acl, qualified in acl.list_slow_spellings(spelling):
-            layer_acl.add_spelling(qualified, await self._policies.offload(layer_acl.compile_spelling, qualified))
+        for layer_acl, qualified_spelling in acl.list_slow_spellings(spelling):
+            layer_acl.add_spelling(
+                qualified_spelling, await self._policies.offload(layer_acl.compile_spelling, qualified_spelling)
+            )
         return acl.with_spelling(spelling)

@@ -18,15 +18,15 @@ async def write_initial_records(mounts: MountTable, settings: ClusterSettings, c
     if is_new:
         name = cluster_name or f"vault-cluster-{random_bytes(4).hex()}"
         await settings.write("cluster", {"name": name, "id": random_uuid()})
-    existing = mounts.all()
+    existing_mounts = mounts.all()
     for mount in build_default_mounts(now):
-        if mount.path not in existing:
+        if mount.path not in existing_mounts:
             await mounts.add(mount)
     history = settings.read("versions")
     if PRODUCT_VERSION not in history:
-        previous = next(reversed(history), None)
-        installed = format_micros(micros(now))
-        entry = {"build_date": "", "previous_version": previous, "timestamp_installed": installed}
+        previous_version = next(reversed(history), None)
+        install_time = format_micros(micros(now))
+        entry = {"build_date": "", "previous_version": previous_version, "timestamp_installed": install_time}
         await settings.write("versions", {**history, PRODUCT_VERSION: entry})
     return is_new
 

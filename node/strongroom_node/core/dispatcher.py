@@ -62,13 +62,13 @@ class RequestDispatcher:
         """Return the in-flight requests by ID."""
         return {
             request_id: {
-                "start_time": format_micros(micros(started)),
+                "start_time": format_micros(micros(started_at)),
                 "client_remote_address": request.remote_address,
                 "request_path": "/v1/" + _get_full_path(request),
                 "request_method": request.operation.value,
                 "client_id": "",
             }
-            for request_id, (started, request) in self._in_flight.items()
+            for request_id, (started_at, request) in self._in_flight.items()
         } | self._list_other_requests()
 
     async def _handle_locally(self, request: Request) -> Response | None:
@@ -89,7 +89,7 @@ class RequestDispatcher:
 
     async def _track_request(self, request: Request, runner: RequestRunner) -> Response | None:
         self._in_flight[request.id] = (self._components.now(), request)
-        started, response = time.perf_counter(), None
+        started_at, response = time.perf_counter(), None
         try:
             response = await runner(request)
         except WriteFenced as error:
@@ -109,7 +109,7 @@ class RequestDispatcher:
             return response
         finally:
             self._in_flight.pop(request.id, None)
-            self._components.metrics.record_handled(request, response, time.perf_counter() - started)
+            self._components.metrics.record_handled(request, response, time.perf_counter() - started_at)
 
 
 def _get_full_path(request: Request) -> str:

@@ -8,8 +8,8 @@ from strongroom_node.sdk.request import LISTS, Request
 from strongroom_node.sdk.response import Response, build_empty_response
 
 _LIST_PARAMETERS: Final = frozenset({"list", "scan", "after", "limit", "help"})
-_UNRECOGNIZED: Final = "Endpoint ignored these unrecognized parameters: [{}]"
-_REPLACED: Final = (
+_UNRECOGNIZED_WARNING: Final = "Endpoint ignored these unrecognized parameters: [{}]"
+_REPLACED_WARNING: Final = (
     "Endpoint replaced the value of these parameters with the values captured from the endpoint's path: [{}]"
 )
 _HEADER_NAMES_MAX: Final = 8
@@ -24,31 +24,31 @@ def warn_of_ignored_fields(request: Request, declaration: Path, response: Respon
     """
     captures = declaration.captures
     recognized_names = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
-    unrecognized = sorted(request.data.keys() - recognized_names)
+    unrecognized_names = sorted(request.data.keys() - recognized_names)
     warnings = [
         f"{name} has no effect: {field.description}"
         for name, field in declaration.fields.items()
         if isinstance(field, Ignored) and field.is_set(request.data.get(name))
     ]
     if response is None and not warnings:
-        return _warn_in_header(unrecognized, declaration)
-    if unrecognized:
-        warnings.append(_UNRECOGNIZED.format(" ".join(unrecognized)))
-    if replaced := sorted(request.data.keys() & captures):
-        warnings.append(_REPLACED.format(" ".join(replaced)))
+        return _warn_in_header(unrecognized_names, declaration)
+    if unrecognized_names:
+        warnings.append(_UNRECOGNIZED_WARNING.format(" ".join(unrecognized_names)))
+    if replaced_names := sorted(request.data.keys() & captures):
+        warnings.append(_REPLACED_WARNING.format(" ".join(replaced_names)))
     response = response or Response()
     for warning in warnings:
         response.warn(warning)
     return response
 
 
-def _warn_in_header(unrecognized: list[str], declaration: Path) -> Response | None:
+def _warn_in_header(unrecognized_names: list[str], declaration: Path) -> Response | None:
     """Return a 204, as Vault does for unknown fields, with a warning header that our CLI prints."""
-    names = [name for name in unrecognized if len(name) <= _HEADER_NAME_LENGTH_MAX][:_HEADER_NAMES_MAX]
+    names = [name for name in unrecognized_names if len(name) <= _HEADER_NAME_LENGTH_MAX][:_HEADER_NAMES_MAX]
     if not names:
         return None
-    from difflib import get_close_matches  # noqa: PLC0415  -- only mistakes need it
+    from difflib import get_close_matches  # noqa: PLC0415  -- only needed for unknown fields
 
     suggestions = [matches[0] for name in names if (matches := get_close_matches(name, declaration.fields, n=1))]
     hint = f"; did you mean {', '.join(suggestions)}?" if suggestions else ""
-    return build_empty_response(_UNRECOGNIZED.format(" ".join(names)) + hint)
+    return build_empty_response(_UNRECOGNIZED_WARNING.format(" ".join(names)) + hint)

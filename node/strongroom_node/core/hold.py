@@ -1,6 +1,6 @@
 """The hold after `operator takeover`: until it is activated, a cluster changes nothing in external systems.
 
-The records are shared between sites and part of every snapshot, so the hold goes wherever the converted state goes.
+The records are shared between sites and part of every snapshot, so every copy of the converted state is on hold too.
 """
 
 import asyncio

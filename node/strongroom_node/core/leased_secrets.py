@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 import structlog
 
@@ -16,6 +17,13 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
 _log = structlog.get_logger("expiration")
+
+
+class _SecretHandler(NamedTuple):
+    """The route and the secret type that handle a lease."""
+
+    route: Route
+    secret_type: SecretType
 
 
 class LeasedSecrets:
@@ -42,50 +50,54 @@ class LeasedSecrets:
 
     async def revoke(self, lease: Lease) -> None:
         """Revoke a leased secret through its engine. Raises if that fails."""
-        resolved = self._find_secret_type(lease)
-        if resolved is not None and resolved[1].revoke is not None:
-            await resolved[1].revoke(resolved[0].engine, _build_request(Operation.REVOKE, resolved[0], lease))
+        handler = self._find_handler(lease)
+        if handler is not None and handler.secret_type.revoke is not None:
+            await handler.secret_type.revoke(
+                handler.route.engine, _build_request(Operation.REVOKE, handler.route, lease)
+            )
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
         """Revoke leases of one mount and kind as a batch. Return False if the engine has no batch revocation."""
-        resolved = self._find_secret_type(leases[0])
-        if resolved is None or resolved[1].revoke is None:
+        handler = self._find_handler(leases[0])
+        if handler is None or handler.secret_type.revoke is None:
             return True
-        route, secret = resolved
-        if secret.revoke_together is None:
+        route, secret_type = handler
+        if secret_type.revoke_together is None:
             return False
-        await secret.revoke_together(route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases])
+        await secret_type.revoke_together(
+            route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases]
+        )
         return True
 
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Delete the secrets of leases of one mount and kind, if they are records of their engine."""
-        resolved = self._find_secret_type(leases[0])
-        if resolved is None:
+        handler = self._find_handler(leases[0])
+        if handler is None:
             for lease in leases:
                 _log.warning("lease deleted without revocation, its mount does not exist", lease_id=lease.id)
-        elif resolved[1].drop is not None:
-            engine_tx = tx.at(resolved[0].engine.view)
+        elif handler.secret_type.drop is not None:
+            engine_tx = tx.at(handler.route.engine.view)
             for lease in leases:
-                resolved[1].drop(engine_tx, lease.internal)
+                handler.secret_type.drop(engine_tx, lease.internal)
 
     async def renew(self, lease: Lease, increment: float) -> Response:
         """Renew a lease through its engine. Raises BadRequest if it is not renewable, or ClusterOnHold."""
-        resolved = self._find_secret_type(lease)
-        if resolved is None or resolved[1].renew is None:
+        handler = self._find_handler(lease)
+        if handler is None or handler.secret_type.renew is None:
             raise BadRequest("lease is not renewable")
         if self.waits_for_activation(lease):
             raise ClusterOnHold
-        route = resolved[0]
+        route = handler.route
         request = _build_request(Operation.RENEW, route, lease)
         request.increment = increment
-        return await resolved[1].renew(route.engine, request) or Response()
+        return await handler.secret_type.renew(route.engine, request) or Response()
 
     async def extend_expiry(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""
-        resolved = self._find_secret_type(lease)
-        if resolved is not None and resolved[1].extend_expiry is not None:
-            await resolved[1].extend_expiry(
-                resolved[0].engine, _build_request(Operation.RENEW, resolved[0], lease), expire_time
+        handler = self._find_handler(lease)
+        if handler is not None and handler.secret_type.extend_expiry is not None:
+            await handler.secret_type.extend_expiry(
+                handler.route.engine, _build_request(Operation.RENEW, handler.route, lease), expire_time
             )
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
@@ -104,22 +116,22 @@ class LeasedSecrets:
     def describe_account(self, lease: Lease) -> str:
         """Return the name of a lease's external account if its engine declares one, or an empty string."""
         with suppress(RequestError):
-            if (resolved := self._find_secret_type(lease)) is not None:
-                name = lease.internal.get(resolved[1].account_field) or ""
+            if (handler := self._find_handler(lease)) is not None:
+                name = lease.internal.get(handler.secret_type.account_field) or ""
                 return ", ".join(map(str, name)) if isinstance(name, list | tuple) else str(name)
         return ""
 
-    def _find_secret_type(self, lease: Lease) -> tuple[Route, SecretType] | None:
+    def _find_handler(self, lease: Lease) -> _SecretHandler | None:
         """Return the route and secret type of a lease, or None if its mount no longer exists."""
         mount = self._mounts.get_by_accessor(lease.mount_accessor)
         if mount is None:
             return None
         route = self._router.get_route(mount)
-        secret = route.get_secret_type(lease.kind)
-        if secret is None:
+        secret_type = route.get_secret_type(lease.kind)
+        if secret_type is None:
             # The secret may still be valid, so it must not be reported as revoked.
             raise Internal(f'the engine at "{mount.path}" does not know secrets of type "{lease.kind}"')
-        return route, secret
+        return _SecretHandler(route, secret_type)
 
 
 def _build_request(operation: Operation, route: Route, lease: Lease) -> Request:

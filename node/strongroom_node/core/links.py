@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class DescendantAccess(Protocol):
-    """Opens the namespaces below one namespace. All paths are relative to it, so none leads up or sideways."""
+    """Opens the namespaces below one namespace. Paths are relative to it, and reach no ancestor or sibling."""
 
     def locate(self, path: str) -> tuple[str, str]:
         """Return the ID of the namespace that a path leads into, possibly this one, and the rest of the path."""
@@ -30,7 +30,7 @@ class DescendantAccess(Protocol):
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
 
     def open(self, namespace_id: str) -> "Components":
-        """Like `keep_open`, for a caller that is done before its next await."""
+        """Return the components like `keep_open`, but valid only until the caller's next await."""
 
     def keep_open(self, namespace_id: str) -> AbstractContextManager["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
@@ -43,7 +43,7 @@ class DescendantAccess(Protocol):
 
 
 class NamespaceLinks(Protocol):
-    """What a namespace's components are built from that depends on its position in the tree."""
+    """The dependencies of a namespace's components that vary with its position in the tree."""
 
     namespace: Namespace
     scope: Scope

@@ -38,7 +38,7 @@ class LoginProcessor:
     def __init__(self, components: Components) -> None:
         self._components = components
         self.gate = MFAValidator(components.identity.mfa, ServiceEnvironment(now=components.now))
-        self._pending = PendingLogins(components.identity.mfa)
+        self._pending_logins = PendingLogins(components.identity.mfa)
 
     async def complete_login(self, request: Request, route: Route, response: Response) -> None:
         """Set `response.auth` to the token for `response.login`, or to the login's MFA requirement.
@@ -60,7 +60,7 @@ class LoginProcessor:
         if enforcements and not factors:
             if request.is_inline_login:
                 raise PermissionDenied(INLINE_MFA_REQUIRED)
-            request_id = await self._pending.store(
+            request_id = await self._pending_logins.store(
                 login,
                 entity_id,
                 path=request.path,
@@ -80,7 +80,7 @@ class LoginProcessor:
                 await self._require_mfa(enforcements, entity_id, factors, request.remote_address)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
-            if not self._components.identity.is_active(entity_id):  # it may have been disabled during a push
+            if not self._components.identity.is_active(entity_id):  # it may be disabled during an MFA push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
         entry = await self._issue_token(
@@ -95,19 +95,19 @@ class LoginProcessor:
         Raises BadRequest if no such login is pending or its user or role has changed, and PermissionDenied with the
         reasons if a credential is wrong.
         """
-        components, pending = self._components, self._pending.get(login_id)
-        mount = None if pending is None else components.mounts.get_by_accessor(pending.accessor)
-        if pending is None or mount is None:
+        components, pending_login = self._components, self._pending_logins.get(login_id)
+        mount = None if pending_login is None else components.mounts.get_by_accessor(pending_login.accessor)
+        if pending_login is None or mount is None:
             raise BadRequest("invalid request ID")
-        entity_id = pending.entity_id
-        await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending.address)
-        if await self._pending.take(login_id) is None:
+        entity_id = pending_login.entity_id
+        await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending_login.address)
+        if await self._pending_logins.take(login_id) is None:
             raise BadRequest("invalid request ID")
         if entity_id and not components.identity.is_active(entity_id):
             raise PermissionDenied
-        require_unchanged(pending.changes, self._get_record_indexes(mount, pending.changes))
+        require_unchanged(pending_login.changes, self._get_record_indexes(mount, pending_login.changes))
         response = Response()
-        await self._issue_token(pending.login, entity_id, mount, pending.path, response)
+        await self._issue_token(pending_login.login, entity_id, mount, pending_login.path, response)
         return response
 
     def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
@@ -123,12 +123,12 @@ class LoginProcessor:
         if not login.alias:
             return ""
         identity = self._components.identity
-        existing = (
+        existing_aliases = (
             name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
         )
         entity_id = await identity.ensure_entity(
             route.mount,
-            next(existing, login.alias),
+            next(existing_aliases, login.alias),
             login.alias_metadata,
             login.groups or (),
             is_typed="{username}" in route.type.login_path or route.type.is_case_insensitive,

@@ -13,7 +13,7 @@ from strongroom_node.core.task_backup import back_up_tasks
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
 from strongroom_node.sdk.mount import Mount
 
-STATUSES_MAX = 1000
+MOVE_STATUSES_MAX = 1000
 """The number of recent moves whose status is kept in memory, for all namespaces together."""
 
 _log = structlog.get_logger("core")
@@ -35,9 +35,9 @@ class MountManager:
     """Mount operations. Disabling and moving run in steps that are safe to interrupt and repeat."""
 
     def __init__(self, components: Components, statuses: OrderedDict[tuple[str, str], dict[str, Any]]) -> None:
-        """`statuses` are by namespace and migration ID. They are the node's, so that they outlive an eviction."""
+        """Create the manager. The node owns `statuses`, keyed by namespace and migration ID, to outlive evictions."""
         self._components = components
-        self._statuses = statuses
+        self._move_statuses = statuses
 
     async def enable(self, mount: Mount) -> None:
         """Enable a new mount. Raises BadRequest if its external plugin does not start."""
@@ -59,49 +59,48 @@ class MountManager:
         """
         components = self._components
         require_removable(components, mount)
-        tainted = await self._taint_mount(mount)
+        tainted_mount = await self._taint_mount(mount)
         await components.leases.revoke_prefix(mount.path)
         await self.tear_down(mount)
-        await components.sync.enqueue_mount(
-            mount.accessor
-        )  # the task deletes the remote secrets once the mount is gone
+        # The sync task deletes the remote secrets once the mount is gone.
+        await components.sync.enqueue_mount(mount.accessor)
         if mount.is_auth:
             await components.identity.delete_mount_aliases(mount.accessor)
             components.lockout.delete_for_mount(mount.accessor)
         if undo_seconds > 0:
             await back_up_tasks(components, mount)
-            now, untainted = components.now(), msgspec.structs.replace(mount, tainted=False)
-            entry = TrashedMount(mount=untainted, disabled=now, expires=now + undo_seconds)
-            await components.mounts.move_to_trash(tainted, entry)
+            now, untainted_mount = components.now(), msgspec.structs.replace(mount, tainted=False)
+            entry = TrashedMount(mount=untainted_mount, disabled=now, expires=now + undo_seconds)
+            await components.mounts.move_to_trash(tainted_mount, entry)
         else:
             await erase_mount_data(components.scope.view(mount.storage_prefix))
-            await components.mounts.remove(tainted)
+            await components.mounts.remove(tainted_mount)
         components.router.refresh()
         _log.info("unmounted", path=mount.path, type=mount.type)
 
-    async def move(self, mount: Mount, target: str, migration: str) -> None:
+    async def move(self, mount: Mount, target: str, migration_id: str) -> None:
         """Taint a mount, revoke the leases of its old path, and serve it at the new path. Its data is not moved.
 
         After a crash during the move, the mount stays tainted until the move is repeated.
         """
         components = self._components
-        tainted = await self._taint_mount(mount)
+        tainted_mount = await self._taint_mount(mount)
         info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
-        self._record_status(migration, info)
+        self._record_status(migration_id, info)
         try:
             await components.leases.revoke_prefix(mount.path)
-            await components.mounts.replace(tainted, msgspec.structs.replace(mount, path=target, tainted=False))
+            await components.mounts.replace(tainted_mount, msgspec.structs.replace(mount, path=target, tainted=False))
             components.router.refresh()
         except BaseException:
             with suppress(BadRequest):  # the move may have committed if only the wait was canceled
-                await components.mounts.replace(tainted, mount)
-            self._record_status(migration, {**info, "status": "failure"})
+                await components.mounts.replace(tainted_mount, mount)
+            self._record_status(migration_id, {**info, "status": "failure"})
             raise
-        self._record_status(migration, {**info, "status": "success"})
-        _log.info("mount moved", source=mount.path, target=target, migration_id=migration)
+        self._record_status(migration_id, {**info, "status": "success"})
+        _log.info("mount moved", source=mount.path, target=target, migration_id=migration_id)
 
     async def tear_down(self, mount: Mount) -> None:
-        """Let the engine delete its external objects. An external system that is gone must not keep a mount alive."""
+        """Let the engine delete its external objects. A failure is only logged, so that the mount can be disabled."""
         try:
             tear_down = self._components.plugins.find_mount_type(mount).tear_down
         except BadRequest:
@@ -114,12 +113,12 @@ class MountManager:
 
     async def _taint_mount(self, mount: Mount) -> Mount:
         """Make the mount reject new requests, so that no lease is issued during the revocation."""
-        tainted = msgspec.structs.replace(mount, tainted=True)
-        await self._components.mounts.replace(mount, tainted)
+        tainted_mount = msgspec.structs.replace(mount, tainted=True)
+        await self._components.mounts.replace(mount, tainted_mount)
         # Writes that started before the taint was applied precede this second write in the log, so they are applied
         # once it completes.
-        await self._components.mounts.replace(tainted, tainted)
-        return tainted
+        await self._components.mounts.replace(tainted_mount, tainted_mount)
+        return tainted_mount
 
     def warn_of_interrupted(self) -> None:
         """Log mounts whose removal or move was interrupted. They serve no requests until it is repeated."""
@@ -131,12 +130,12 @@ class MountManager:
                     advice="disable or move it again",
                 )
 
-    def _record_status(self, migration: str, info: dict[str, Any]) -> None:
-        self._statuses[self._components.namespace.id, migration] = info
-        while len(self._statuses) > STATUSES_MAX:
-            self._statuses.popitem(last=False)
+    def _record_status(self, migration_id: str, info: dict[str, Any]) -> None:
+        self._move_statuses[self._components.namespace.id, migration_id] = info
+        while len(self._move_statuses) > MOVE_STATUSES_MAX:
+            self._move_statuses.popitem(last=False)
 
-    def get_move_status(self, migration: str) -> dict[str, Any] | None:
+    def get_move_status(self, migration_id: str) -> dict[str, Any] | None:
         """Return the status of a move, or None if it is unknown."""
-        info = self._statuses.get((self._components.namespace.id, migration))
-        return None if info is None else {"migration_id": migration, "migration_info": info}
+        info = self._move_statuses.get((self._components.namespace.id, migration_id))
+        return None if info is None else {"migration_id": migration_id, "migration_info": info}

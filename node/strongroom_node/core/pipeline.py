@@ -50,7 +50,7 @@ _NO_TYPES: frozenset[str] = frozenset()
 
 
 class NamespaceBoundary(Protocol):
-    """What a pipeline may know about other namespaces."""
+    """The queries that a pipeline may make about other namespaces."""
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
         """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
@@ -108,7 +108,7 @@ class Pipeline:
                 await components.audit.audit_request(request, has_side_effects=_has_side_effects(request, route))
             response = await self._call_engine(request, route)
             if response is not None and route is not None and _needs_postprocessing(request, response):
-                response = await self._finish(request, route, response)
+                response = await self._postprocess_response(request, route, response)
         except BaseException as error:  # includes cancellation: earlier effects may persist
             if not isinstance(error, NotActive):  # the active node counts a request that is forwarded
                 components.usage.count(request)
@@ -245,7 +245,7 @@ class Pipeline:
     async def _validate_mfa_and_authorize(
         self, request: Request, route: Route | None, methods: tuple[str, ...]
     ) -> None:
-        """Validate the second factors, and repeat the checks that a push may have outdated: it can take a minute."""
+        """Validate the second factors, and repeat the earlier checks, because an MFA push can take a minute."""
         await self._conditions.require_step_up_mfa(request, methods)
         self._authenticate(request)
         if request.operation is Operation.CREATE:
@@ -344,7 +344,7 @@ class Pipeline:
 
     # --- token and wrap ------------------------------------------------------------------------------
 
-    async def _finish(self, request: Request, route: Route, response: Response) -> Response:
+    async def _postprocess_response(self, request: Request, route: Route, response: Response) -> Response:
         components = self._components
         if not route.type.built_in_mount_only:
             filter_response_headers(response, route)
@@ -380,8 +380,8 @@ async def read_body(request: Request) -> None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_authenticated = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
-        types = _NO_TYPES if declaration is None else declaration.bodies
-        is_raw = bool(types) and deferred_body.is_one_of(types, is_known=is_authenticated)
+        media_types = _NO_TYPES if declaration is None else declaration.bodies
+        is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_known=is_authenticated)
         request.data = {} if is_raw else await deferred_body.read(is_known=is_authenticated)
         request.unread = None
 

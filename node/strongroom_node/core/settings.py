@@ -45,8 +45,8 @@ class ClusterSettings:
     async def set(self, name: str, key: str, value: Any) -> None:
         """Set one key of the named map, matching existing keys case-insensitively. None deletes the key."""
         with self._view.transaction() as tx:
-            stored = tx.get(name)
-            before: dict[str, Any] = {} if stored is None else dict(unpack(stored))
-            after = {old_key: old_value for old_key, old_value in before.items() if old_key.lower() != key.lower()}
-            tx.put(name, pack(after if value is None else {**after, key: value}))
+            packed = tx.get(name)
+            old_map: dict[str, Any] = {} if packed is None else dict(unpack(packed))
+            new_map = {old_key: old_value for old_key, old_value in old_map.items() if old_key.lower() != key.lower()}
+            tx.put(name, pack(new_map if value is None else {**new_map, key: value}))
         await tx.commit()

@@ -67,16 +67,16 @@ class ThreadPool:
         self._reserved_threads = 0
         self._tenant_threads = max(1, threads // 2) if reserves_threads else threads
         self._all_tenants_threads = max(1, threads - 1) if reserves_threads else threads
-        self._pending: Counter[str] = Counter()  # calls that are queued or running, by tenant
+        self._pending_by_tenant: Counter[str] = Counter()  # calls that are queued or running
         self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
-        self._tenant_lock = threading.Lock()  # guards the next two, because a thread submits its successor
+        self._tenant_lock = threading.Lock()  # guards the next two attributes, which pool threads also change
         self._deferred_jobs: dict[str, deque[_Job]] = {}  # the tenants' jobs that the executor has not received yet
-        self._submitted: Counter[str] = Counter()
+        self._submitted_by_tenant: Counter[str] = Counter()
 
     @property
     def pending_count(self) -> int:
         """Return the number of calls that are queued or running."""
-        return self._pending.total()
+        return self._pending_by_tenant.total()
 
     async def run(self, work: Callable[..., T], *args: Any, tenant: str = "") -> T:
         """Run blocking work in a thread. Raises Unavailable if the queue is full, or after `drop_queued_work`."""
@@ -85,17 +85,17 @@ class ThreadPool:
         job: Future[T] = Future()
         if tenant:
             with self._tenant_lock:
-                deferred = [
+                waiting_jobs = [
                     deferred_job
                     for deferred_job in self._deferred_jobs.get(tenant, ())
                     if not deferred_job.future.cancelled()
                 ]
-                self._deferred_jobs[tenant] = deque([*deferred, _Job(job, partial(work, *args), tenant)])
+                self._deferred_jobs[tenant] = deque([*waiting_jobs, _Job(job, partial(work, *args), tenant)])
                 self._submit_deferred_jobs()
         else:
             job = self._pool.submit(self._run_in_slot, work, *args)
         self._jobs[task] = job
-        self._pending[tenant] += 1
+        self._pending_by_tenant[tenant] += 1
         try:
             return await asyncio.wrap_future(job)
         except asyncio.CancelledError:
@@ -104,31 +104,34 @@ class ThreadPool:
             raise Unavailable("the client disconnected") from None
         finally:
             del self._jobs[task]
-            _decrement(self._pending, tenant)
+            _decrement(self._pending_by_tenant, tenant)
 
     def _require_queue_space(self, tenant: str) -> None:
         total = self.pending_count
         is_full = total >= QUEUED_MAX
         if tenant and not is_full:
-            is_full = self._pending[tenant] >= TENANT_QUEUED_MAX or total - self._pending[""] >= ALL_TENANTS_QUEUED_MAX
+            is_full = (
+                self._pending_by_tenant[tenant] >= TENANT_QUEUED_MAX
+                or total - self._pending_by_tenant[""] >= ALL_TENANTS_QUEUED_MAX
+            )
         if is_full:
             raise Unavailable("too many password checks and key generations are queued; try again later")
 
     def _submit_deferred_jobs(self) -> None:
-        """Submit what the shares allow, first for the tenant with the fewest threads. Needs `_tenant_lock`."""
-        while self._deferred_jobs and self._submitted.total() < self._all_tenants_threads:
-            tenant = min(self._deferred_jobs, key=self._submitted.__getitem__)
-            if self._submitted[tenant] >= self._tenant_threads:
+        """Submit jobs within the thread limits, the tenant with the fewest threads first. Needs `_tenant_lock`."""
+        while self._deferred_jobs and self._submitted_by_tenant.total() < self._all_tenants_threads:
+            tenant = min(self._deferred_jobs, key=self._submitted_by_tenant.__getitem__)
+            if self._submitted_by_tenant[tenant] >= self._tenant_threads:
                 return
             jobs = self._deferred_jobs.pop(tenant)
             job = jobs.popleft()
             if jobs:
                 self._deferred_jobs[tenant] = jobs  # at the end, so that tenants take turns
             self._pool.submit(self._run_tenant_job, job)
-            self._submitted[tenant] += 1
+            self._submitted_by_tenant[tenant] += 1
 
     def _run_tenant_job(self, job: _Job) -> None:
-        """Run a job on the current pool thread. It counts against its tenant even if its caller has given up."""
+        """Run a job on the current pool thread. It counts against its tenant even if its caller was canceled."""
         try:
             if job.future.set_running_or_notify_cancel():
                 job.future.set_result(self._run_in_slot(job.work))
@@ -136,7 +139,7 @@ class ThreadPool:
             job.future.set_exception(error)
         finally:
             with self._tenant_lock:
-                _decrement(self._submitted, job.tenant)
+                _decrement(self._submitted_by_tenant, job.tenant)
                 self._submit_deferred_jobs()
 
     def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:

@@ -48,10 +48,10 @@ class CoreTokenSupport:
         acl = self._acl_resolver.get_acl(request.auth, request.identity_policies)
         return acl.check(Operation.UPDATE, request.path).sudo
 
-    async def require_conditions_kept(self, request: Request, draft: TokenEntry) -> None:
-        """Raise BadRequest if a new token could do without approval or MFA what the request's token cannot.
+    async def require_conditions_inherited(self, request: Request, draft: TokenEntry) -> None:
+        """Raise BadRequest if a new token would bypass an approval or MFA requirement of the request's token.
 
-        A token with another entity, or with none, keeps no condition: its creator could approve its requests.
+        A token with another entity, or with none, inherits no condition: its creator could approve its requests.
         """
         parent, resolver = request.auth, self._acl_resolver
         if parent is None or not (acl := resolver.get_acl(parent, request.identity_policies)).has_conditions:
@@ -59,7 +59,7 @@ class CoreTokenSupport:
         child = msgspec.structs.replace(draft, namespace=request.resolved_namespace.token_home)
         identity_policies = self.get_identity_policies(child.entity_id)
         is_same_identity = (child.namespace, child.entity_id) == (parent.namespace, parent.entity_id)
-        kept_policies = frozenset((*child.policies, *identity_policies) if is_same_identity else ())
+        inherited_policies = frozenset((*child.policies, *identity_policies) if is_same_identity else ())
         access = ChildAccess(
             await resolver.load_acl(child, identity_policies),
             has_entity=bool(child.entity_id),
@@ -67,7 +67,7 @@ class CoreTokenSupport:
             is_in_child_namespace=self._mounts.is_in_child_namespace,
         )
         for policy, pattern in acl.list_conditional_patterns():
-            if policy not in kept_policies and access.may_reach(pattern):
+            if policy not in inherited_policies and access.may_reach(pattern):
                 raise BadRequest(
                     f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token that may have access '
                     "there, or that can create tokens, must keep that policy and the caller's entity"

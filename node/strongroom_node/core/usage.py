@@ -36,7 +36,7 @@ class NamespaceUsage:
         mounts: MountTable,
         now: Callable[[], float],
     ) -> None:
-        """Read nothing yet. `open_view` returns the namespace's storage below a prefix."""
+        """Create the stores without reading anything. `open_view` returns the namespace's storage below a prefix."""
         self.process = process
         self.requests = RequestCounter(process, namespace_id, mounts.all)
         self.count = self.requests.count
@@ -53,12 +53,12 @@ class NamespaceUsage:
 
     def identify(self, path: str) -> SecretID | None:
         """Return the KV secret whose value an API path serves, whether or not it exists."""
-        mounts, end = self._mounts.all(), 0
-        while end := path.find("/", end) + 1:
-            if (mount := mounts.get(path[:end])) is not None:
+        mounts, prefix_end = self._mounts.all(), 0
+        while prefix_end := path.find("/", prefix_end) + 1:
+            if (mount := mounts.get(path[:prefix_end])) is not None:
                 prefix = "data/" if is_versioned_mount(mount) else ""
-                is_secret = is_kv_mount(mount) and path.startswith(prefix, end)
-                return SecretID(mount.accessor, path[end + len(prefix) :]) if is_secret else None
+                is_secret = is_kv_mount(mount) and path.startswith(prefix, prefix_end)
+                return SecretID(mount.accessor, path[prefix_end + len(prefix) :]) if is_secret else None
         return None
 
     def exists(self, secret: SecretID) -> bool:
@@ -92,14 +92,14 @@ class NamespaceUsage:
     async def maintain(self) -> None:
         """Merge and expire counters, and take a census if one is due. Called only after new counters were stored."""
         await self.counters.compact(self.last_reads.record)
-        now, latest = int(self._now()), max(self.censuses.list_times(), default=0)
-        if now < latest + INTERVAL_SECONDS:
+        now, last_census_time = int(self._now()), max(self.censuses.list_times(), default=0)
+        if now < last_census_time + INTERVAL_SECONDS:
             return
         sizes = await self.count_records(BACKGROUND_DELAY_FACTOR)
         async for lease in self.iter_leases(BACKGROUND_DELAY_FACTOR):
             sizes[classify_lease(lease)] += 1
         await self.censuses.store(now, sizes)
-        if latest // DAY != now // DAY:
+        if last_census_time // DAY != now // DAY:
             await self.last_reads.prune()
 
     async def erase(self) -> None:
@@ -108,10 +108,10 @@ class NamespaceUsage:
             tx.put(_ERASED_KEY, b"%d" % self._now())
         await tx.commit()
         for prefix in _DATA_PREFIXES:
-            deleted = ERASE_BATCH_KEYS
-            while deleted == ERASE_BATCH_KEYS:
+            deleted_count = ERASE_BATCH_KEYS
+            while deleted_count == ERASE_BATCH_KEYS:
                 with self._view.transaction() as tx:
-                    deleted = tx.delete_tree(prefix, ERASE_BATCH_KEYS)
+                    deleted_count = tx.delete_tree(prefix, ERASE_BATCH_KEYS)
                 await tx.commit()
 
     def get_erase_time(self) -> int:

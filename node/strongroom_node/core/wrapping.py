@@ -38,8 +38,8 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 INVALID_TOKEN: Final = "wrapping token is not valid or does not exist"
-NOTHING_FOUND: Final = "no information found; wrapping token may be from a previous Vault version"
-NO_ADDRESS: Final = (
+NO_WRAP_INFO_MESSAGE: Final = "no information found; wrapping token may be from a previous Vault version"
+NO_ADDRESS_WARNING: Final = (
     "No redirect address set in Vault so none could be encoded in the token. You may need to supply Vault's API "
     "address when unwrapping the token."
 )
@@ -94,7 +94,7 @@ class ResponseWrapper:
 
         `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it.
         `find_home_wrapper` returns the wrapper of a token's namespace, or None if that is this one: the token is its
-        holder's credential, so it can be unwrapped from any namespace.
+        holder's credential, and can be unwrapped from any namespace.
         """
         self._find_home_wrapper = find_home_wrapper
         self._tokens = tokens
@@ -151,7 +151,7 @@ class ResponseWrapper:
         if key is not None:
             info.token = self._sign_jwt(key, info.token, entry, accessor)
             if not self._api_address():
-                response.warn(NO_ADDRESS)
+                response.warn(NO_ADDRESS_WARNING)
         return info
 
     def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
@@ -160,7 +160,7 @@ class ResponseWrapper:
         return info, entry
 
     def create_token_in(self, tx: Transaction, record: WrapRecord, policy: str) -> tuple[WrapInfo, TokenEntry]:
-        """Create a wrapping token without contents. That of a control group survives unwraps before the approval."""
+        """Create a wrapping token without contents. A control group's token survives unwraps before the approval."""
         draft = TokenEntry(
             key="",
             policies=(policy,),
@@ -184,10 +184,10 @@ class ResponseWrapper:
         """
         own_entry = self._get_own_entry(request, token)
         if own_entry is not None:
-            stored = self._cubbyholes.get(f"{own_entry.key}/response")
-            if stored is None:
-                raise BadRequest(NOTHING_FOUND)
-            return _STORED_RESPONSE_DECODER.decode(stored).response.encode()
+            stored_response = self._cubbyholes.get(f"{own_entry.key}/response")
+            if stored_response is None:
+                raise BadRequest(NO_WRAP_INFO_MESSAGE)
+            return _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
         if (home_wrapper := self._find_home_wrapper(token)) is not None:
             return await home_wrapper.unwrap(request, token)
         with self._tokens.view.transaction() as tx:
@@ -201,8 +201,8 @@ class ResponseWrapper:
             return await home_wrapper.rewrap(token)
         with self._tokens.view.transaction() as tx:
             record, body = self._consume_token(tx, token)
-            renewed = msgspec.structs.replace(record, creation_time=self._now())
-            info, _ = self._store_response(tx, renewed, body)
+            renewed_record = msgspec.structs.replace(record, creation_time=self._now())
+            info, _ = self._store_response(tx, renewed_record, body)
         await tx.commit()
         return Response(wrap_info=info)
 
@@ -221,7 +221,7 @@ class ResponseWrapper:
             raise BadRequest(INVALID_TOKEN)
         record = self._cubbyholes.get_checked(f"{entry.key}/wrapinfo", decode_record)
         if record is None:
-            raise BadRequest(NOTHING_FOUND)
+            raise BadRequest(NO_WRAP_INFO_MESSAGE)
         return record
 
     def _get_own_entry(self, request: Request, token: str) -> TokenEntry | None:
@@ -241,11 +241,11 @@ class ResponseWrapper:
         if entry.policies != (WRAPPING,):
             raise BadRequest("the token of a request that needs approval cannot be rewrapped")
         cubbyhole_tx = tx.at(self._cubbyholes)
-        stored, record = cubbyhole_tx.get(f"{entry.key}/response"), cubbyhole_tx.get(f"{entry.key}/wrapinfo")
-        if stored is None or record is None:
-            raise BadRequest(NOTHING_FOUND)
+        stored_response, record = cubbyhole_tx.get(f"{entry.key}/response"), cubbyhole_tx.get(f"{entry.key}/wrapinfo")
+        if stored_response is None or record is None:
+            raise BadRequest(NO_WRAP_INFO_MESSAGE)
         self._tokens.remove_in(tx, entry.key)
-        return decode_record(record), _STORED_RESPONSE_DECODER.decode(stored).response.encode()
+        return decode_record(record), _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
 
     # --- JWT format
 
@@ -269,14 +269,14 @@ class ResponseWrapper:
         return decode_key(packed)
 
     def _sign_jwt(self, key: ec.EllipticCurvePrivateKey, token: str, entry: TokenEntry, accessor: str) -> str:
-        issued = int(entry.creation_time)
+        issued_at = int(entry.creation_time)
         claims = {
             "accessor": accessor or entry.accessor,
             "addr": self._api_address(),
             "exp": int(entry.expire_time),
-            "iat": issued,
+            "iat": issued_at,
             "jti": token,
-            "nbf": issued - _NOT_BEFORE_SECONDS,
+            "nbf": issued_at - _NOT_BEFORE_SECONDS,
             "type": "wrapping",
         }
         message = f"{_JWT_HEADER}.{_encode_base64url(msgspec.json.encode(claims))}"
@@ -294,11 +294,14 @@ class ResponseWrapper:
         message, _, signature = token.rpartition(".")
         header, _, body = message.partition(".")
         try:
-            raw = _decode_base64url(signature)
+            raw_signature = _decode_base64url(signature)
             # The claims are decoded only after the signature is verified.
-            if len(raw) != 2 * _COORDINATE_BYTES or header != _JWT_HEADER:
+            if len(raw_signature) != 2 * _COORDINATE_BYTES or header != _JWT_HEADER:
                 return token
-            r, s = int.from_bytes(raw[:_COORDINATE_BYTES], "big"), int.from_bytes(raw[_COORDINATE_BYTES:], "big")
+            r, s = (
+                int.from_bytes(raw_signature[:_COORDINATE_BYTES], "big"),
+                int.from_bytes(raw_signature[_COORDINATE_BYTES:], "big"),
+            )
             key.public_key().verify(encode_dss_signature(r, s), message.encode(), ec.ECDSA(hashes.SHA512()))
             claims = msgspec.json.decode(_decode_base64url(body), type=dict)
         except (ValueError, InvalidSignature, msgspec.MsgspecError):

@@ -1,6 +1,6 @@
 """Find due times that were computed by a clock that was ahead: before NTP stepped it back, or on another node.
 
-An index entry of scheduled work holds the time at which it was written. If that time has not come yet, the clock was
+An index entry of scheduled work holds the time at which it was written. If that time is in the future, the clock was
 ahead. Earlier versions write empty entries, and ignore the value.
 """
 
@@ -23,14 +23,14 @@ def encode_write_time(now: float) -> bytes:
 
 
 async def iter_entries_from_future(view: StorageView, prefix: str, now: float) -> AsyncIterator[tuple[str, float]]:
-    """Yield the entries of a due index that a clock that was ahead has written, each with the seconds it was ahead."""
+    """Yield the entries of a due index whose write time is in the future, each with the difference in seconds."""
     after = build_due_key(now, "").rstrip("/")
     while entries := view.walk(prefix.rstrip("/"), after, PAGE_SIZE):
         async for entry in pace(entries):
             try:
                 seconds_ahead = int(view.get(prefix + entry) or 0) - now
             except (ValueError, *DECODE_ERRORS):
-                continue  # a corrupt value must not stop the work, which the key alone schedules
+                continue  # a corrupt value must not block the work; the due time is in the key
             if seconds_ahead > STEP_SECONDS_MIN:
                 yield entry, seconds_ahead
         after = entries[-1]

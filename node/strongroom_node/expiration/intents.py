@@ -27,7 +27,7 @@ from strongroom_storage.view import StorageView
 IN_STORE: Final = PendingCreation()
 """The creation parameters of a secret that lives in the store and is written together with its lease."""
 
-INTENT_LOST: Final = "creating the credentials timed out, or they were revoked concurrently; retry the request"
+INTENT_LOST_MESSAGE: Final = "creating the credentials timed out, or they were revoked concurrently; retry the request"
 
 
 def require_owner(request: Request) -> TokenEntry:
@@ -48,8 +48,8 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
     owner, mount = require_owner(request), request.mount
     if mount is None:
         raise Internal("a lease needs a mount")
-    granted = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
-    expire_time, ttl, expiry_limit = granted.expire_time, granted.ttl, 0.0
+    granted_ttl = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
+    expire_time, ttl, expiry_limit = granted_ttl.expire_time, granted_ttl.ttl, 0.0
     if owner.type == "batch":
         # A batch token cannot be revoked, so its leases must not outlive it.
         expiry_limit = owner.expire_time
@@ -72,7 +72,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         due=expire_time,
         batch_origin=(GUEST_ORIGIN if is_guest else describe_origin(owner)) if owner.type == "batch" else None,
     )
-    return lease, granted.warnings
+    return lease, granted_ttl.warnings
 
 
 class IntentStore:
@@ -190,7 +190,7 @@ class LeaseIntent:
         if self._intent_lease is None or self._index.view.get("id/" + self.lease_id) != encode_lease(
             self._intent_lease
         ):
-            raise Unavailable(INTENT_LOST)
+            raise Unavailable(INTENT_LOST_MESSAGE)
 
     def shorten(self, ttl: float, reason: str) -> None:
         """Reduce the lease's TTL, and add a warning."""
@@ -221,7 +221,7 @@ class LeaseIntent:
             if lease.token:
                 self._intents.tokens.require_existing(tx, lease.token)
             if self._intent_lease is not None and not self._is_intent_unchanged(tx):
-                raise Unavailable(INTENT_LOST)
+                raise Unavailable(INTENT_LOST_MESSAGE)
             self._index.put(tx, lease, self._intent_lease)
             self._write_engine_records(tx, write)
         await tx.commit()

@@ -19,7 +19,7 @@ FOREGROUND_DELAY_FACTOR: Final = 0.0
 async def iter_key_pages(
     view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR
 ) -> AsyncIterator[list[str]]:
-    """Yield the keys below a path in sorted pages. `delay_factor` is one of the two above."""
+    """Yield the keys below a path in sorted pages. `delay_factor` is the background or foreground factor."""
     after = ""
     while True:
         started_at = time.perf_counter()

@@ -114,31 +114,33 @@ class LeaseStore:
         if response is None or response.secret is None:
             return response
         now, secret = self.now(), response.secret
-        requested = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
-        granted = compute_ttl(requested, limits(lease.path), lease.issue_time, now)
-        expire_time = min(granted.expire_time, lease.expiry_limit) if lease.expiry_limit else granted.expire_time
-        ttl = min(granted.ttl, expire_time - now) if lease.expiry_limit else granted.ttl
+        requested_ttl = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
+        granted_ttl = compute_ttl(requested_ttl, limits(lease.path), lease.issue_time, now)
+        expire_time = (
+            min(granted_ttl.expire_time, lease.expiry_limit) if lease.expiry_limit else granted_ttl.expire_time
+        )
+        ttl = min(granted_ttl.ttl, expire_time - now) if lease.expiry_limit else granted_ttl.ttl
         if expire_time > lease.expire_time:
             await extend_expiry(lease, expire_time)
         with self._view.transaction() as tx:
             packed = tx.get("id/" + lease_id)
             if packed is None:
                 raise BadRequest("lease not found")
-            stored = decode_lease(packed)
-            self._require_renewable(stored)
-            renewed = replace(
-                stored,
+            stored_lease = decode_lease(packed)
+            self._require_renewable(stored_lease)
+            renewed_lease = replace(
+                stored_lease,
                 ttl=ttl,
                 expire_time=expire_time,
                 due=expire_time,
                 last_renewal=now,
-                internal=secret.internal or stored.internal,
+                internal=secret.internal or stored_lease.internal,
                 renewable=secret.renewable,
             )
-            self._index.put(tx, renewed, stored)
+            self._index.put(tx, renewed_lease, stored_lease)
         await tx.commit()
         secret.lease_id, secret.ttl = lease_id, ttl
-        response.warnings.extend(granted.warnings)
+        response.warnings.extend(granted_ttl.warnings)
         return response
 
     def _require_renewable(self, lease: Lease) -> None:
@@ -155,7 +157,7 @@ class LeaseStore:
         """Revoke a lease now. An unknown lease counts as already revoked.
 
         `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
-        ClusterOnHold is raised even with `force`, which would abandon a secret that was never tried.
+        ClusterOnHold is raised even with `force`, which would abandon a secret without a revocation attempt.
         """
         while (revocation := self.revoker.get_running_revocation(lease_id)) is not None:
             # A revocation is already running, and a secret must not be revoked twice concurrently.
@@ -232,14 +234,14 @@ class LeaseStore:
     async def _revoke_leases(self, lease_ids: list[str], *, force: bool) -> None:
         leases = [lease for lease_id in lease_ids if (lease := self.get_stored(lease_id)) is not None]
         await self._tokens.revoke(*(lease.token for lease in leases if lease.is_token))
-        slots = asyncio.Semaphore(CONCURRENT_REVOCATIONS_MAX)
+        semaphore = asyncio.Semaphore(CONCURRENT_REVOCATIONS_MAX)
 
-        async def revoke_one(lease: Lease) -> None:
-            async with slots:
+        async def revoke_with_limit(lease: Lease) -> None:
+            async with semaphore:
                 await self.revoke(lease.id, force=force)
 
         results = await asyncio.gather(
-            *(revoke_one(lease) for lease in leases if not lease.is_token), return_exceptions=True
+            *(revoke_with_limit(lease) for lease in leases if not lease.is_token), return_exceptions=True
         )
         for result in results:
             if isinstance(result, BaseException):

@@ -19,7 +19,7 @@ HOUR_SECONDS: Final = 3600.0
 GUEST_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
 """A tenant must not learn an ancestor's roles or policies, whose names would also mean something else to it."""
 
-_TOKEN_STORE: Final = "auth/token/"
+_TOKEN_MOUNT_PATH: Final = "auth/token/"
 _ROLE_KEYS: Final = ("role_name", "role", "cert_name")
 """The token metadata in which auth methods name the role of a login."""
 
@@ -50,7 +50,7 @@ def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
     if entry.type == "shadow":
         return GUEST_ORIGIN
     role = entry.role
-    if not role and not entry.path.startswith(_TOKEN_STORE):
+    if not role and not entry.path.startswith(_TOKEN_MOUNT_PATH):
         role = next((entry.meta[key] for key in _ROLE_KEYS if entry.meta.get(key)), "")
     label = "" if entry.entity_id or role else f"{entry.display_name} [{', '.join(sorted(entry.policies))}]"
     return entry.entity_id, entry.path, role, label

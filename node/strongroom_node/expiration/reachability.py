@@ -24,7 +24,7 @@ class Reachability:
         return self.probe_seconds > 0
 
     def is_probe_due(self, now: float) -> bool:
-        """Return whether the retry delay has passed. A probe beyond the longest delay means a clock step back."""
+        """Return whether the retry delay has passed. A probe too far ahead means that the clock stepped back."""
         return not now < self.probe_at <= now + PROBE_BACKOFF.max_seconds
 
     def record_reachable(self) -> None:

@@ -22,13 +22,13 @@ SLICE_SIZE: Final = 16
 REVOCATION_TIMEOUT_SECONDS: Final = 60.0
 """The timeout for one engine call. Exceeding it counts as an outage."""
 
-FINISH_SECONDS: Final = REVOCATION_TIMEOUT_SECONDS + 5.0
+UNFINISHED_RETRY_SECONDS: Final = REVOCATION_TIMEOUT_SECONDS + 5.0
 """The delay after which a requested but unfinished revocation is repeated.
 
 The secret may be gone by then, and its lease would otherwise remain until it expires.
 """
 
-HELD_SECONDS: Final = 3600.0
+HELD_RETRY_SECONDS: Final = 3600.0
 """A held lease becomes due again after this time, whatever the state of its system.
 
 A node of the first release does not know about held leases, and may be active during an upgrade.
@@ -91,9 +91,9 @@ class LeaseRevoker:
 
         Raises StorageError if this node cannot continue.
         """
-        claimed = await self._claim_leases(intents, {}, unchanged_only=True)
-        await self._wait_for_creation(claimed)
-        return claimed
+        claimed_leases = await self._claim_leases(intents, {}, unchanged_only=True)
+        await self._wait_for_creation(claimed_leases)
+        return claimed_leases
 
     async def revoke_batch(
         self, leases: Iterable[Lease], *, unchanged_only: bool = False, has_waited: bool = False
@@ -107,19 +107,21 @@ class LeaseRevoker:
         completion: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._running.update((lease.id, completion) for lease in candidates)
         try:
-            before: dict[str, Lease] = {}
-            current = await self._claim_leases(candidates, before, unchanged_only=unchanged_only)
+            old_leases: dict[str, Lease] = {}
+            claimed_leases = await self._claim_leases(candidates, old_leases, unchanged_only=unchanged_only)
             if not has_waited:
-                await self._wait_for_creation(current)
-            errors = await self._revoke_secrets(current)
-            await self.delete_revoked(lease.id for lease, error in zip(current, errors, strict=True) if error is None)
+                await self._wait_for_creation(claimed_leases)
+            errors = await self._revoke_secrets(claimed_leases)
+            await self.delete_revoked(
+                lease.id for lease, error in zip(claimed_leases, errors, strict=True) if error is None
+            )
             # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
             failed_leases = [
                 lease
-                for lease, error in zip(current, errors, strict=True)
-                if error is not None and not isinstance(error, OUTAGE_ERRORS) and lease.id in before
+                for lease, error in zip(claimed_leases, errors, strict=True)
+                if error is not None and not isinstance(error, OUTAGE_ERRORS) and lease.id in old_leases
             ]
-            await self._restore_due_times(failed_leases, before)
+            await self._restore_due_times(failed_leases, old_leases)
         finally:
             for lease in candidates:
                 del self._running[lease.id]
@@ -128,34 +130,34 @@ class LeaseRevoker:
         for error in errors:
             if error is not None and is_fatal_error(error):
                 raise error
-        return {lease.id: error for lease, error in zip(current, errors, strict=True)}
+        return {lease.id: error for lease, error in zip(claimed_leases, errors, strict=True)}
 
     async def _claim_leases(
-        self, candidates: Sequence[Lease], before: dict[str, Lease], *, unchanged_only: bool
+        self, candidates: Sequence[Lease], old_leases: dict[str, Lease], *, unchanged_only: bool
     ) -> list[Lease]:
         """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
 
-        Leases that were not due are scheduled soon, in case this node stops; `before` receives their old versions.
+        Leases that were not due are scheduled soon, in case this node stops; `old_leases` receives their old versions.
         """
-        finish_at = self._now() + FINISH_SECONDS
-        current: list[Lease] = []
+        retry_at = self._now() + UNFINISHED_RETRY_SECONDS
+        claimed_leases: list[Lease] = []
 
-        def claim(tx: Transaction, previous: Lease) -> None:
-            lease = self._index.get_in_transaction(tx, previous.id)
-            if lease is None or (unchanged_only and lease is not previous and lease != previous):
+        def claim(tx: Transaction, candidate: Lease) -> None:
+            lease = self._index.get_in_transaction(tx, candidate.id)
+            if lease is None or (unchanged_only and lease is not candidate and lease != candidate):
                 return
             if lease.intent is not None:
-                claimed = replace(lease, intent=replace(lease.intent, is_claimed=True))
-                self._index.put(tx, claimed, lease)
-                lease = claimed
-            elif not unchanged_only and lease.due > finish_at:
-                before[lease.id] = lease
-                lease = replace(lease, due=finish_at)
-                self._index.put(tx, lease, before[lease.id])
-            current.append(lease)
+                claimed_intent = replace(lease, intent=replace(lease.intent, is_claimed=True))
+                self._index.put(tx, claimed_intent, lease)
+                lease = claimed_intent
+            elif not unchanged_only and lease.due > retry_at:
+                old_leases[lease.id] = lease
+                lease = replace(lease, due=retry_at)
+                self._index.put(tx, lease, old_leases[lease.id])
+            claimed_leases.append(lease)
 
         await self.apply_paced(candidates, claim)
-        return current
+        return claimed_leases
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
         """Wait even for intents that were claimed earlier: the node that claimed them may have stopped since."""
@@ -163,12 +165,12 @@ class LeaseRevoker:
         if wait_seconds:
             await self._sleep(wait_seconds)
 
-    async def _restore_due_times(self, failed_leases: Sequence[Lease], before: Mapping[str, Lease]) -> None:
+    async def _restore_due_times(self, failed_leases: Sequence[Lease], old_leases: Mapping[str, Lease]) -> None:
         """Restore the previous due times of leases whose secrets could not be revoked."""
 
         def restore(tx: Transaction, lease: Lease) -> None:
             if self._index.get_in_transaction(tx, lease.id) == lease:
-                self._index.put(tx, before[lease.id], lease)
+                self._index.put(tx, old_leases[lease.id], lease)
 
         await self.apply_paced(failed_leases, restore)
 
@@ -176,7 +178,7 @@ class LeaseRevoker:
 
     async def _revoke_secrets(self, leases: list[Lease]) -> list[Exception | None]:
         """Revoke the secrets through their engine, and return each one's error, or None on success."""
-        if leases and self._secrets.waits_for_activation(leases[0]):  # a restore has brought the hold back
+        if leases and self._secrets.waits_for_activation(leases[0]):  # a restored snapshot is on hold
             return [ClusterOnHold()] * len(leases)
         if len(leases) > 1:
             try:
@@ -232,7 +234,7 @@ class LeaseRevoker:
                 return
             attempts = lease.attempts + 1
             due, is_irrevocable = compute_retry(attempts, self._now())
-            changed = replace(
+            failed_lease = replace(
                 lease,
                 attempts=attempts,
                 error=errors[lease_id][:ERROR_CHARACTERS_MAX],
@@ -240,18 +242,18 @@ class LeaseRevoker:
                 is_irrevocable=is_irrevocable,
                 is_held=False,
             )
-            self._index.put(tx, changed, lease)
+            self._index.put(tx, failed_lease, lease)
 
         await self.apply_paced(list(errors), record_failure)
 
     async def mark_held(self, leases: Iterable[Lease]) -> None:
-        """Mark leases as held until their system can take them. This costs one write per lease and hour."""
+        """Mark leases as held until their system has capacity. This costs one write per lease and hour."""
         now, held_leases = self._now(), list(leases)
 
-        def mark_lease(tx: Transaction, previous: Lease) -> None:
-            lease = self._index.get_in_transaction(tx, previous.id)
+        def mark_lease(tx: Transaction, candidate: Lease) -> None:
+            lease = self._index.get_in_transaction(tx, candidate.id)
             if lease is not None and not (lease.is_held and lease.due > now):
-                self._index.put(tx, replace(lease, is_held=True, due=now + HELD_SECONDS), lease)
+                self._index.put(tx, replace(lease, is_held=True, due=now + HELD_RETRY_SECONDS), lease)
 
         await self.apply_paced(held_leases, mark_lease)
         self._index.evict_cached(held_leases)

@@ -37,11 +37,11 @@ class RevocationPlan:
 
 def plan_revocations(page: list[DueEntry], now: float, limit: int) -> RevocationPlan:
     """Split the first `limit + 1` index entries, in time order, into those that are due and the next one."""
-    due = tuple(entry for entry in page[:limit] if entry.at <= now)
-    if len(due) < len(page):
-        next_entry = page[len(due)]
-        return RevocationPlan(due, next_entry.at, is_complete=next_entry.at > now)
-    return RevocationPlan(due, None, is_complete=True)
+    due_entries = tuple(entry for entry in page[:limit] if entry.at <= now)
+    if len(due_entries) < len(page):
+        next_entry = page[len(due_entries)]
+        return RevocationPlan(due_entries, next_entry.at, is_complete=next_entry.at > now)
+    return RevocationPlan(due_entries, None, is_complete=True)
 
 
 def compute_retry(attempts: int, now: float) -> tuple[float, bool]:

@@ -29,7 +29,7 @@ RESPONSIVE_BATCH_SECONDS: Final = 0.25
 """A responsive system completes a batch within this time. The scan stops waiting for one that does not."""
 
 LOG_INTERVAL_SECONDS: Final = 60.0
-"""Between two log messages about one system that is unreachable or behind."""
+"""The minimum interval between log messages about one system that is unreachable or has a backlog."""
 
 LAG_SECONDS_MAX: Final = 30.0
 """Revoking a lease later than this after its expiry logs a warning. A failover delays it by a few seconds only."""
@@ -51,7 +51,7 @@ class RevocationQueues:
         self.running = BackgroundTasks()
         self._queued_ids: set[str] = set()
         self._waited_intent_ids: set[str] = set()  # IDs of intents that can be revoked without waiting again
-        self._wait_seconds = CAPACITY_WAIT_SECONDS
+        self._wait_budget_seconds = CAPACITY_WAIT_SECONDS
         self._batch_finished = asyncio.Event()
 
     def has_lease(self, lease_id: str) -> bool:
@@ -68,7 +68,7 @@ class RevocationQueues:
 
     async def enqueue_with_wait(self, lease: Lease) -> bool:
         """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
-        if self._wait_seconds <= 0:
+        if self._wait_budget_seconds <= 0:
             return False
         key, started_at = _get_system_key(lease), time.monotonic()
         queue = self._queues[key]
@@ -79,8 +79,8 @@ class RevocationQueues:
                     self._batch_finished.clear()
                     await self._batch_finished.wait()
         except TimeoutError:
-            self._wait_seconds = 0.0
-        self._wait_seconds -= time.monotonic() - started_at
+            self._wait_budget_seconds = 0.0
+        self._wait_budget_seconds -= time.monotonic() - started_at
         return self.try_enqueue(lease)
 
     def _enqueue_lease(self, queue: SystemQueue, lease: Lease) -> None:
@@ -103,12 +103,12 @@ class RevocationQueues:
             await self._revoker.mark_held(all_leases[start : start + HOLD_BATCH_SIZE])
 
     def start_workers(self, *, include_held: bool = True) -> None:
-        """Start a task for every system that has queued or, `include_held`, held leases, and no running task."""
+        """Start a task for every system that has none yet and has queued leases or, with `include_held`, held ones."""
         for name in self._index.view.list_page("held") if include_held else ():
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
-        self._wait_seconds = CAPACITY_WAIT_SECONDS
+        self._wait_budget_seconds = CAPACITY_WAIT_SECONDS
 
     def _start_worker(self, key: str, queue: SystemQueue) -> None:
         if key not in self.running and queue.get_batch_size(self._now()):

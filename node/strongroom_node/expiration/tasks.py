@@ -71,9 +71,9 @@ class TaskStore:
     def put(self, tx: Transaction, key: str, task: Task | None) -> None:
         """Store or replace a task. None deletes it."""
         task_tx = tx.at(self.view)
-        before = task_tx.get("task/" + key)
-        if before is not None:
-            task_tx.delete("when/" + build_due_key(decode_task(before).at, key))
+        old_record = task_tx.get("task/" + key)
+        if old_record is not None:
+            task_tx.delete("when/" + build_due_key(decode_task(old_record).at, key))
         if task is None:
             task_tx.delete("task/" + key)
             return
@@ -82,7 +82,7 @@ class TaskStore:
         self._index.notify_due(task.at)
 
     def notify_if_scheduled(self, key: str) -> None:
-        """Announce a task's due time to the worker again."""
+        """Notify the worker of a task's due time again."""
         if (task := self.get(key)) is not None:
             self._index.notify_due(task.at)
 
@@ -122,9 +122,9 @@ class TaskRunner:
 
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, as the transaction sees it; infinity if there is none."""
-        first = tx.at(self._tasks.view).walk("when", limit=1)
-        earliest = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_delay_end()
-        return max(earliest, parse_due_key(first[0])[0]) if first else math.inf
+        first_keys = tx.at(self._tasks.view).walk("when", limit=1)
+        earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_delay_end()
+        return max(earliest_start, parse_due_key(first_keys[0])[0]) if first_keys else math.inf
 
     async def start_due_tasks(self) -> float | None:
         """Start the due tasks, and return the next due time, or None. On hold, all tasks stay due."""
@@ -138,10 +138,10 @@ class TaskRunner:
         with self._tasks.view.transaction() as tx:
             has_unapplied = bool(tx.unapplied("when"))
         next_at = await self._start_applied_tasks()
-        return self._now() if has_unapplied else next_at  # nothing else announces the end of that commit
+        return self._now() if has_unapplied else next_at  # no notification follows when that commit is applied
 
     async def _correct_due_times(self) -> None:
-        """Move the tasks that a clock that was ahead has scheduled, so that each waits as long as was intended."""
+        """Reschedule the tasks that were written while the clock was ahead, so that each keeps its intended delay."""
         view, count = self._tasks.view, 0
         async for entry, seconds_ahead in iter_entries_from_future(view, "when/", self._now()):
             key = parse_due_key(entry)[1]
@@ -201,12 +201,12 @@ class TaskRunner:
     async def _run_task(self, key: str, task: Task, system: str) -> None:
         accessor, kind, name = key.split("/", 2)
         try:
-            after: Task | None
+            next_task: Task | None
             try:
                 due_time = await self._run(accessor, kind, name)
-                after = None if due_time is None else Task(at=due_time, system=task.system)
+                next_task = None if due_time is None else Task(at=due_time, system=task.system)
             except OUTAGE_ERRORS as error:
-                after = replace(
+                next_task = replace(
                     task, at=self._now() + UNREACHABLE_RETRY_SECONDS, error=str(error)[:ERROR_CHARACTERS_MAX]
                 )
             except Exception as error:  # an engine may fail in any way; the task is retried
@@ -214,9 +214,12 @@ class TaskRunner:
                     raise
                 attempts = task.attempts + 1
                 _log.warning("task failed", task=key, attempts=attempts, error=type(error).__name__)
-                due_time, text = self._now() + RETRY_BACKOFF.compute_delay(attempts), str(error)[:ERROR_CHARACTERS_MAX]
-                after = replace(task, at=due_time, attempts=attempts, error=text)
-            await self._store_outcome(key, task, after)
+                due_time, error_text = (
+                    self._now() + RETRY_BACKOFF.compute_delay(attempts),
+                    str(error)[:ERROR_CHARACTERS_MAX],
+                )
+                next_task = replace(task, at=due_time, attempts=attempts, error=error_text)
+            await self._store_outcome(key, task, next_task)
         except StorageError as error:
             _log.warning("task hit a storage error; retrying", task=key, error=type(error).__name__)
         finally:
@@ -224,10 +227,10 @@ class TaskRunner:
             if not self._running_by_system[system]:
                 del self._running_by_system[system]
 
-    async def _store_outcome(self, key: str, task: Task, after: Task | None) -> None:
+    async def _store_outcome(self, key: str, task: Task, next_task: Task | None) -> None:
         """Store a task's outcome, unless its engine has rescheduled it in the meantime."""
         with self._tasks.view.transaction() as tx:
             if tx.get("task/" + key) == encode_task(task):
-                self._tasks.put(tx, key, after)
+                self._tasks.put(tx, key, next_task)
         await tx.commit()
         self._tasks.notify_if_scheduled(key)  # the worker has skipped the task while it was running

@@ -28,23 +28,23 @@ class LeaseTidy:
 
     async def run(self) -> int:
         """Scan all leases once, and return the number of records that were removed or repaired."""
-        changed, after = 0, ""
+        repaired_count, after = 0, ""
         while lease_ids := self._index.view.walk("id", after, PAGE_SIZE):
-            orphaned: list[str] = []
+            orphaned_ids: list[str] = []
             with self._index.view.transaction() as tx:
                 for lease_id in lease_ids:
                     try:
-                        changed += self._check_and_repair_lease(tx, lease_id, orphaned)
+                        repaired_count += self._check_and_repair_lease(tx, lease_id, orphaned_ids)
                     except DECODE_ERRORS:
                         _log.error("lease record is unreadable; skipped by tidy", lease_id=lease_id)
             await tx.commit()
-            if orphaned:
-                await self._leases.schedule_revocation(*orphaned)
+            if orphaned_ids:
+                await self._leases.schedule_revocation(*orphaned_ids)
             await asyncio.sleep(0)
             after = lease_ids[-1]
-        return changed + await self._repair_token_index()
+        return repaired_count + await self._repair_token_index()
 
-    def _check_and_repair_lease(self, tx: Transaction, lease_id: str, orphaned: list[str]) -> int:
+    def _check_and_repair_lease(self, tx: Transaction, lease_id: str, orphaned_ids: list[str]) -> int:
         """Check and repair one lease. Return 1 if it was inconsistent, otherwise 0."""
         packed = tx.get("id/" + lease_id)
         if packed is None:
@@ -56,7 +56,7 @@ class LeaseTidy:
             tx.delete("id/" + lease_id)
             return 1
         if lease.token and not lease.is_irrevocable and not self._tokens.is_stored(tx, lease.token):
-            orphaned.append(lease_id)
+            orphaned_ids.append(lease_id)
             return 1
         if lease.due and tx.get("due/" + build_due_key(lease.due, lease_id)) is None:
             self._index.set_due(tx, lease_id, 0.0, lease.due)
@@ -64,7 +64,7 @@ class LeaseTidy:
         return 0
 
     async def _repair_token_index(self) -> int:
-        removed, after = 0, ""
+        removed_count, after = 0, ""
         while names := self._index.view.walk("token", after, PAGE_SIZE):
             with self._index.view.transaction() as tx:
                 for name in names:
@@ -72,8 +72,8 @@ class LeaseTidy:
                         lease_id = (tx.get("token/" + name) or b"").decode()
                         if not lease_id or tx.get("id/" + lease_id) is None:
                             tx.delete("token/" + name)
-                            removed += 1
+                            removed_count += 1
             await tx.commit()
             await asyncio.sleep(0)
             after = names[-1]
-        return removed
+        return removed_count

@@ -24,10 +24,10 @@ from strongroom_storage.transaction import Transaction
 BATCH_SIZE: Final = 8
 """Index entries per page. The worker yields to requests after each page, usually within half a millisecond."""
 
-ROUND_SECONDS: Final = 0.2
+ROUND_INTERVAL_SECONDS: Final = 0.2
 """Minimum interval between rounds, so that nearby expiries share a commit. Expiry is still enforced immediately."""
 
-BUSY_SCAN_SECONDS: Final = 1.0
+BUSY_SCAN_INTERVAL_SECONDS: Final = 1.0
 """The interval between scans of `run_until_idle` while it waits for external systems."""
 
 CORRUPT_RETRY_SECONDS: Final = 3600.0
@@ -61,7 +61,7 @@ class ExpirationWorker:
         self._wake = asyncio.Event()
         self._sleeps_until = float("-inf")
         self._earliest_due = float("inf")
-        self._tidying: dict[str, None] = {}
+        self._pending_tidies: dict[str, None] = {}
         self.wake = request_round or self._wake.set
         """Starts a round."""
 
@@ -88,7 +88,7 @@ class ExpirationWorker:
                     _log.warning("lease expiration failed; retrying", error=type(error).__name__)
                     next_at = self._now() + 1.0
                 await self._sleep_until_due(next_at)
-                await asyncio.sleep(max(0.0, started_at + ROUND_SECONDS - time.monotonic()))
+                await asyncio.sleep(max(0.0, started_at + ROUND_INTERVAL_SECONDS - time.monotonic()))
         finally:
             self._index.set_listener(None)
             await self.stop()
@@ -100,25 +100,25 @@ class ExpirationWorker:
         """
         is_busy, rounds = True, 0
         try:
-            while is_busy or self._tidying:
+            while is_busy or self._pending_tidies:
                 if rounds > 1:  # the second round usually only confirms that nothing is left
-                    await asyncio.sleep(ROUND_SECONDS)
+                    await asyncio.sleep(ROUND_INTERVAL_SECONDS)
                 await self.scan_due(with_tasks=with_tasks)
                 await self._run_pending_tidies()
                 is_busy, rounds = True, rounds + 1
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(BUSY_SCAN_SECONDS):
+                    async with asyncio.timeout(BUSY_SCAN_INTERVAL_SECONDS):
                         is_busy = await self.systems.running.join() or await self._tasks.running.join()
         finally:
             await self.stop()
 
     def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
         """Return when the worker has work next, as the transaction sees it; infinity for never."""
-        first = tx.at(self._index.view).walk("due", limit=1)
-        is_waiting = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk("held", limit=1)
+        first_keys = tx.at(self._index.view).walk("due", limit=1)
+        has_held_leases = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk("held", limit=1)
         return min(
-            self._now() + HOLD_RECHECK_SECONDS if is_waiting else math.inf,
-            parse_due_key(first[0])[0] if first else math.inf,
+            self._now() + HOLD_RECHECK_SECONDS if has_held_leases else math.inf,
+            parse_due_key(first_keys[0])[0] if first_keys else math.inf,
             self.systems.get_next_probe_time() or math.inf,
             self._tasks.find_next_due(tx) if with_tasks else math.inf,
         )
@@ -134,9 +134,9 @@ class ExpirationWorker:
 
     def start_tidy(self, kind: str) -> bool:
         """Schedule a tidy of "tokens" or "leases". Return False if one is already pending or running."""
-        if kind in self._tidying:
+        if kind in self._pending_tidies:
             return False
-        self._tidying[kind] = None
+        self._pending_tidies[kind] = None
         self.wake()
         return True
 
@@ -158,77 +158,77 @@ class ExpirationWorker:
 
     async def _process_due_entries(self) -> tuple[str, float | None]:
         """Process the due entries once. Return the index key of the first due token, and the next due time."""
-        first, after = "", ""
+        first_token_key, after = "", ""
         while True:
             now = self._now()
             plan = plan_revocations(self._index.list_due(BATCH_SIZE + 1, now, after), now, BATCH_SIZE)
-            tokens = [due for due in plan.due if due.token]
-            await self._revoke_due_tokens(tokens)
+            token_entries = [due for due in plan.due if due.token]
+            await self._revoke_due_tokens(token_entries)
             await self._queue_due_secrets([due for due in plan.due if not due.token])
-            first = first or (tokens[0].key if tokens else "")
+            first_token_key = first_token_key or (token_entries[0].key if token_entries else "")
             if plan.is_complete:
-                return first, plan.next_at
+                return first_token_key, plan.next_at
             after = plan.due[-1].key
             await self._index.pacer.wait_for_slot()
 
     # --- tokens
 
     async def _revoke_due_tokens(self, due_entries: list[DueEntry]) -> None:
-        stale, expired, corrupt_entries = [], [], []
-        for due in due_entries:
+        stale_entries, expired_entries, corrupt_entries = [], [], []
+        for due_entry in due_entries:
             try:
-                entry = self._tokens.get_stored(due.token)
+                entry = self._tokens.get_stored(due_entry.token)
             except DECODE_ERRORS:
-                corrupt_entries.append(due)
+                corrupt_entries.append(due_entry)
                 continue
-            if entry is None or not entry.due or build_due_key(entry.due, build_due_name(entry)) != due.key:
-                stale.append(due)
+            if entry is None or not entry.due or build_due_key(entry.due, build_due_name(entry)) != due_entry.key:
+                stale_entries.append(due_entry)
             elif entry.revoked == "spare":
-                await self._tokens.revoke_orphan(due.token)
+                await self._tokens.revoke_orphan(due_entry.token)
             else:
-                expired.append(due)
-        await self._delete_stale_entries(stale)
-        if expired:
+                expired_entries.append(due_entry)
+        await self._delete_stale_entries(stale_entries)
+        if expired_entries:
             await self._index.pacer.wait_for_slot()
         try:
-            await self._tokens.revoke(*(due.token for due in expired))
+            await self._tokens.revoke(*(due_entry.token for due_entry in expired_entries))
         except DECODE_ERRORS:
-            for due in expired:
+            for due_entry in expired_entries:
                 try:
-                    await self._tokens.revoke(due.token)
+                    await self._tokens.revoke(due_entry.token)
                 except DECODE_ERRORS:
-                    corrupt_entries.append(due)
+                    corrupt_entries.append(due_entry)
         await self._postpone_corrupt_entries(corrupt_entries)
 
     # --- secrets
 
     async def _queue_due_secrets(self, due_entries: list[DueEntry]) -> None:
-        stale, held, corrupt_entries = [], [], []
-        for due in due_entries:
-            if self.systems.has_lease(due.lease_id):
+        stale_entries, held_leases, corrupt_entries = [], [], []
+        for due_entry in due_entries:
+            if self.systems.has_lease(due_entry.lease_id):
                 continue
             try:
-                lease = self._index.get_lease(due.lease_id)
+                lease = self._index.get_lease(due_entry.lease_id)
             except DECODE_ERRORS:
-                corrupt_entries.append(due)
+                corrupt_entries.append(due_entry)
                 continue
-            if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due.key:
-                stale.append(due)
+            if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due_entry.key:
+                stale_entries.append(due_entry)
             elif self._leases.secrets.waits_for_activation(lease) or not (
                 self.systems.try_enqueue(lease) or await self.systems.enqueue_with_wait(lease)
             ):
-                held.append(lease)
-        await self._delete_stale_entries(stale)
+                held_leases.append(lease)
+        await self._delete_stale_entries(stale_entries)
         await self._postpone_corrupt_entries(corrupt_entries)
-        if held:
-            await self.systems.hold_leases(held)
+        if held_leases:
+            await self.systems.hold_leases(held_leases)
 
-    async def _delete_stale_entries(self, stale: list[DueEntry]) -> None:
-        if not stale:
+    async def _delete_stale_entries(self, stale_entries: list[DueEntry]) -> None:
+        if not stale_entries:
             return
         with self._index.view.transaction() as tx:
-            for due in stale:
-                self._index.delete_due_entry(tx, due)
+            for due_entry in stale_entries:
+                self._index.delete_due_entry(tx, due_entry)
         await tx.commit()
 
     async def _postpone_corrupt_entries(self, corrupt_entries: list[DueEntry]) -> None:
@@ -239,19 +239,19 @@ class ExpirationWorker:
         if not corrupt_entries:
             return
         with self._index.view.transaction() as tx:
-            for due in corrupt_entries:
-                _log.error("lease record is unreadable; revocation postponed", lease_id=due.lease_id)
-                self._index.delete_due_entry(tx, due)
-                self._index.set_due(tx, due.lease_id, 0.0, self._now() + CORRUPT_RETRY_SECONDS, due.token)
+            for due_entry in corrupt_entries:
+                _log.error("lease record is unreadable; revocation postponed", lease_id=due_entry.lease_id)
+                self._index.delete_due_entry(tx, due_entry)
+                self._index.set_due(tx, due_entry.lease_id, 0.0, self._now() + CORRUPT_RETRY_SECONDS, due_entry.token)
         await tx.commit()
 
     # --- waiting
 
     async def _run_pending_tidies(self) -> None:
-        for kind in list(self._tidying):
-            removed = await (self._tokens.tidy() if kind == "tokens" else self._tidy.run())
-            _log.info("tidy finished", what=kind, removed=removed)
-            del self._tidying[kind]
+        for kind in list(self._pending_tidies):
+            removed_count = await (self._tokens.tidy() if kind == "tokens" else self._tidy.run())
+            _log.info("tidy finished", what=kind, removed=removed_count)
+            del self._pending_tidies[kind]
 
     def _on_entry_added(self, due_time: float) -> None:
         self._earliest_due = min(self._earliest_due, due_time)
@@ -260,10 +260,10 @@ class ExpirationWorker:
 
     async def _sleep_until_due(self, next_at: float | None) -> None:
         now = self._now()
-        until = min(now + IDLE_SECONDS_MAX, self._earliest_due, float("inf") if next_at is None else next_at)
-        self._sleeps_until = until
+        wake_time = min(now + IDLE_SECONDS_MAX, self._earliest_due, float("inf") if next_at is None else next_at)
+        self._sleeps_until = wake_time
         try:
-            async with asyncio.timeout(max(0.0, until - now)):
+            async with asyncio.timeout(max(0.0, wake_time - now)):
                 await self._wake.wait()
         except TimeoutError:
             pass

@@ -23,34 +23,34 @@ class CORSDecision:
 
 
 def evaluate_cors(
-    components: Components, listener: CORSSettings | None, origin: str, head: RequestHead
+    components: Components, listener_settings: CORSSettings | None, origin: str, head: RequestHead
 ) -> CORSDecision | None:
     """Evaluate CORS for a request, or return None if it is disabled. Raises WireError.
 
     The listener's own settings take precedence.
     """
     settings: dict[str, Any]
-    if listener is not None:
+    if listener_settings is not None:
         settings = {
-            "allowed_origins": listener.allowed_origins,
-            "allowed_headers": [*CORS_HEADERS, *listener.allowed_headers],
-            "allow_credentials": listener.allow_credentials,
+            "allowed_origins": listener_settings.allowed_origins,
+            "allowed_headers": [*CORS_HEADERS, *listener_settings.allowed_headers],
+            "allow_credentials": listener_settings.allow_credentials,
         }
     else:
         settings = {} if components.barrier.is_sealed else components.settings.read("cors")
         if not settings.get("enabled"):
             return None
-    allowed = settings["allowed_origins"]
-    if "*" not in allowed and not any(origin.lower() == candidate.lower() for candidate in allowed):
+    allowed_origins = settings["allowed_origins"]
+    if "*" not in allowed_origins and not any(origin.lower() == candidate.lower() for candidate in allowed_origins):
         # Browsers also send Origin with the web UI's own requests, to which CORS does not apply.
         # They omit Sec-Fetch-Site only over plain HTTP. Over HTTPS, the same host with `http:` is another origin.
-        site = head.headers.get("Sec-Fetch-Site")
-        if site == "same-origin" or (site is None and origin == f"http://{head.headers.get('Host')}"):
+        fetch_site = head.headers.get("Sec-Fetch-Site")
+        if fetch_site == "same-origin" or (fetch_site is None and origin == f"http://{head.headers.get('Host')}"):
             return None
         raise WireError(403, "origin not allowed")
     headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
     # A wildcard origin must not let every site use the browser's credentials.
-    if settings.get("allow_credentials") and "*" not in allowed:
+    if settings.get("allow_credentials") and "*" not in allowed_origins:
         headers["Access-Control-Allow-Credentials"] = "true"
     requested_method = head.headers.get("Access-Control-Request-Method")
     if head.method != "OPTIONS":

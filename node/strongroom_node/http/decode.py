@@ -26,8 +26,8 @@ SNAPSHOT_PARAMETERS: Final = frozenset({"read_snapshot_id", "recover_snapshot_id
 SNAPSHOT_HEADERS: Final = frozenset({"X-Vault-Recover-Snapshot-Id", "X-Vault-Recover-Source-Path"})
 """Vault Enterprise accepts these on many paths. Ignoring one would read or overwrite live data instead of a backup."""
 
-_WRITES: Final = {"POST": Operation.UPDATE, "PUT": Operation.UPDATE, "PATCH": Operation.PATCH}
-_BODILESS: Final = {
+_WRITE_OPERATIONS: Final = {"POST": Operation.UPDATE, "PUT": Operation.UPDATE, "PATCH": Operation.PATCH}
+_BODILESS_OPERATIONS: Final = {
     "DELETE": Operation.DELETE,
     "HEAD": Operation.HEAD,
     "HELP": Operation.HELP,
@@ -39,7 +39,7 @@ _FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
 _MERGE_PATCH: Final = "application/merge-patch+json"
 _PLAIN_PATH: Final = re.compile(r"(?:/[\w~-][\w.~-]*+)++/?", re.ASCII)
 """Fast path for most paths, which need no decoding and no further checks."""
-_PLAIN_CHARACTERS_MAX: Final = 2 * SEGMENTS_MAX
+_PLAIN_PATH_CHARACTERS_MAX: Final = 2 * SEGMENTS_MAX
 """Each segment has a slash and at least one character."""
 _UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _new_request_id: Final = UUIDSource()
@@ -51,17 +51,17 @@ def split_target(target: str) -> tuple[str, str]:
 
     Raises WireError 400 for a path that is too long or contains control characters or `.` and `..` segments.
     """
-    raw, _, query = target.partition("?")
-    if len(raw) < _PLAIN_CHARACTERS_MAX and _PLAIN_PATH.fullmatch(raw) is not None:
-        return raw, query
-    if not raw.startswith("/"):
+    raw_path, _, query = target.partition("?")
+    if len(raw_path) < _PLAIN_PATH_CHARACTERS_MAX and _PLAIN_PATH.fullmatch(raw_path) is not None:
+        return raw_path, query
+    if not raw_path.startswith("/"):
         raise WireError(400, "the request target must be a path")
-    if len(raw) > 3 * PATH_BYTES_MAX or raw.count("/") > SEGMENTS_MAX:
+    if len(raw_path) > 3 * PATH_BYTES_MAX or raw_path.count("/") > SEGMENTS_MAX:
         raise WireError(400, f"path too long: at most {PATH_BYTES_MAX} bytes in {SEGMENTS_MAX} segments")
-    path = raw
-    if "%" in raw or not raw.isascii():
+    path = raw_path
+    if "%" in raw_path or not raw_path.isascii():
         try:
-            path = unquote_to_bytes(raw).decode()
+            path = unquote_to_bytes(raw_path).decode()
         except UnicodeError:
             raise WireError(400, "path is not UTF-8") from None
     if len(path.encode(errors="surrogatepass")) > PATH_BYTES_MAX or path.count("/") > SEGMENTS_MAX:
@@ -95,12 +95,12 @@ def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
     """Read the token, the namespace and the response-wrapping options from the headers. Raises WireError 400."""
     _reject_snapshot_access(SNAPSHOT_HEADERS, headers)
     namespace = headers.get("X-Vault-Namespace")
-    wrap = headers.get("X-Vault-Wrap-TTL")
+    wrap_ttl = headers.get("X-Vault-Wrap-TTL")
     return RequestOptions(
         extract_token(headers),
         normalize_header(namespace) if namespace else "",
-        0.0 if wrap is None else _parse_wrap_ttl(wrap),
-        "" if wrap is None else headers.get("X-Vault-Wrap-Format", ""),
+        0.0 if wrap_ttl is None else _parse_wrap_ttl(wrap_ttl),
+        "" if wrap_ttl is None else headers.get("X-Vault-Wrap-Format", ""),
     )
 
 
@@ -131,18 +131,18 @@ def build_request(
     if fields:
         _reject_snapshot_access(SNAPSHOT_PARAMETERS, fields)
     deferred_body = None
-    operation = _WRITES.get(method)
+    operation = _WRITE_OPERATIONS.get(method)
     if operation is not None:
         if method == "PATCH":
             _require_merge_patch_type(headers.get("Content-Type", ""))
         if path.endswith("/"):
             raise WireError(400, "cannot write to a path ending in '/'")
         data = {}
-        kind = headers.get("Content-Type", "")
-        if is_object(body) or is_form(body, kind) or (body and is_other_media_type(kind)):
-            deferred_body = DeferredBody(body, kind, settings.json_limits)
+        content_type = headers.get("Content-Type", "")
+        if is_object(body) or is_form(body, content_type) or (body and is_other_media_type(content_type)):
+            deferred_body = DeferredBody(body, content_type, settings.json_limits)
         elif body:  # `null` or invalid JSON, which can be rejected without a token
-            data = decode_small_body(body, kind)
+            data = decode_small_body(body, content_type)
     else:
         operation, data = (
             Operation.READ if method == "GET" and not fields else _resolve_operation(method, fields),
@@ -173,8 +173,8 @@ def build_request(
 
 def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
     """Return the operation for a method without a body. A true `list`, `scan` or `help` is removed from `fields`."""
-    if method in _BODILESS:
-        return _BODILESS[method]
+    if method in _BODILESS_OPERATIONS:
+        return _BODILESS_OPERATIONS[method]
     if method != "GET":
         raise WireError(405, verbs=VERBS)
     for name, operation in (("help", Operation.HELP), ("list", Operation.LIST), ("scan", Operation.SCAN)):

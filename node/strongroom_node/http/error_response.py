@@ -16,7 +16,7 @@ def build_exception_response(
 ) -> EncodedResponse:
     """Build the response to a failed request. `target` is the path and query to use in a redirect.
 
-    `has_effect` is `Request.has_effect`. A caller that does not know it leaves the default, which claims nothing.
+    `has_effect` is `Request.has_effect`. The default is the safe one: it reports the outcome as unknown.
     """
     response = _build_response(error, request_id, target)
     if isinstance(error, RequestError) and error.is_from_inline_login:

@@ -25,13 +25,13 @@ from strongroom_node.sdk.request import is_object
 
 FORM_BYTES_MAX: Final = 1 << 20
 
-_FORM: Final = "application/x-www-form-urlencoded"
-_SHORT_BYTES: Final = 256 << 10
+_FORM_MEDIA_TYPE: Final = "application/x-www-form-urlencoded"
+_SHORT_BODY_BYTES_MAX: Final = 256 << 10
 """Covers nearly all bodies. They are too short to exceed `LONG_NUMBERS_MAX`, so only their depth needs a check."""
 _NON_OBJECT_BYTES_MAX: Final = 4096
 """A longer body that is not an object is rejected for that reason, without checking for other errors."""
-_BAD_JSON: Final = "failed to decode JSON input: "
-_NOT_AN_OBJECT: Final = f"{_BAD_JSON}expected an object"
+_JSON_ERROR_PREFIX: Final = "failed to decode JSON input: "
+_NOT_AN_OBJECT: Final = f"{_JSON_ERROR_PREFIX}expected an object"
 
 
 def _parse_float(text: str) -> float:
@@ -56,18 +56,18 @@ def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
     try:
         check_unauthenticated_limits(body)
     except JSONLimitExceeded as error:
-        raise WireError(400, f"{_BAD_JSON}{error}") from None
+        raise WireError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
     return _read_object(body, _decode_small)
 
 
 def is_form(body: bytes, content_type: str) -> bool:
     """Return whether a body is a form. A body that looks like a JSON object is JSON, regardless of its content type."""
-    return content_type.startswith(_FORM) and not is_object(body)
+    return content_type.startswith(_FORM_MEDIA_TYPE) and not is_object(body)
 
 
 def is_other_media_type(content_type: str) -> bool:
     """Return whether a media type is neither JSON nor a form. Only paths that declare the type accept such a body."""
-    return bool(content_type) and "json" not in content_type and not content_type.startswith(_FORM)
+    return bool(content_type) and "json" not in content_type and not content_type.startswith(_FORM_MEDIA_TYPE)
 
 
 def check_body_limits(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None]:
@@ -76,7 +76,7 @@ def check_body_limits(body: bytes, content_type: str, limits: JSONLimits) -> Ite
         try:
             yield from check_json_limits(body, limits)
         except JSONLimitExceeded as error:
-            raise WireError(400, f"{_BAD_JSON}{error}") from None
+            raise WireError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
 
 
 def decode_checked_body(body: bytes, content_type: str) -> dict[str, Any]:
@@ -87,8 +87,8 @@ def decode_checked_body(body: bytes, content_type: str) -> dict[str, Any]:
 def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
     """Decode an object that is too short to exceed the limits. Return None if the full checks are needed."""
     size = len(body)
-    is_within_limits = size <= min(_SHORT_BYTES, limits.strings or size, limits.entries or size)
-    if not is_within_limits or body[:1] != b"{" or _is_deep(body, limits.depth):
+    is_within_limits = size <= min(_SHORT_BODY_BYTES_MAX, limits.strings or size, limits.entries or size)
+    if not is_within_limits or body[:1] != b"{" or _may_exceed_depth(body, limits.depth):
         return None
     try:
         value: dict[str, Any] = _decode(body)
@@ -97,7 +97,7 @@ def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | Non
     return value
 
 
-def _is_deep(body: bytes, depth_max: int) -> bool:
+def _may_exceed_depth(body: bytes, depth_max: int) -> bool:
     return count(body, b"{", depth_max + 1) + count(body, b"[", depth_max + 1) > depth_max
 
 
@@ -113,7 +113,7 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
     try:
         value = decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise WireError(400, _BAD_JSON + _describe_error(error)) from None
+        raise WireError(400, _JSON_ERROR_PREFIX + _describe_error(error)) from None
     if value is None:
         return {}
     if not isinstance(value, dict):

@@ -18,17 +18,17 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     elif host.count(":") == 1:
         host = host.partition(":")[0]
     try:
-        parsed = ip_address(host)
+        address = ip_address(host)
     except ValueError:
         return None
-    ipv4 = parsed.ipv4_mapped if isinstance(parsed, IPv6Address) else None
-    return ipv4 or parsed
+    ipv4 = address.ipv4_mapped if isinstance(address, IPv6Address) else None
+    return ipv4 or address
 
 
 def is_in_networks(address: str, networks: tuple[Network, ...]) -> bool:
     """Return whether an address is in one of the networks."""
-    parsed = _parse_address(address)
-    return parsed is not None and any(parsed in network for network in networks)
+    parsed_address = _parse_address(address)
+    return parsed_address is not None and any(parsed_address in network for network in networks)
 
 
 def resolve_client_address(
@@ -41,13 +41,13 @@ def resolve_client_address(
     """
     if not rule.authorized:
         return peer
-    trusted = is_in_networks(peer[0], rule.authorized)
+    is_trusted = is_in_networks(peer[0], rule.authorized)
     values = headers.getall("X-Forwarded-For", [])
     if not values:
         if rule.rejects_absent:
             raise WireError(400, "missing x-forwarded-for header and configured to reject when not present")
         return peer
-    if not trusted:
+    if not is_trusted:
         if rule.rejects_unauthorized:
             raise WireError(400, "client address not authorized for x-forwarded-for")
         return peer
@@ -57,7 +57,7 @@ def resolve_client_address(
     hop_index = len(hops) - 1 - rule.hop_skips
     if hop_index < 0:
         raise WireError(400, "x-forwarded-for has fewer hops than are to be skipped")
-    parsed = _parse_address(hops[hop_index])
-    if parsed is None:
+    client_address = _parse_address(hops[hop_index])
+    if client_address is None:
         raise WireError(400, "malformed x-forwarded-for header")
-    return str(parsed), 0
+    return str(client_address), 0

@@ -35,13 +35,13 @@ Python parses one in quadratic time, up to 0.1 ms. An unauthenticated body may n
 
 _COUNT_CHUNK_BYTES: Final = 2 << 20
 _SPLIT_CHUNK_BYTES: Final = 64 << 10
-_DIGITS: Final = bytes(ord("0") if byte in b"0123456789" else 0 for byte in range(256))
+_DIGITS_TO_ZEROS: Final = bytes(ord("0") if byte in b"0123456789" else 0 for byte in range(256))
 _LONG_NUMBER: Final = b"0" * 320
-_STRIDE: Final = 31
+_SAMPLE_STRIDE: Final = 31
 """A prime. With a stride of 32, the base64 of repetitive text can have a digit at every sampled position."""
-_LONG_NUMBER_SAMPLED: Final = b"0" * (len(_LONG_NUMBER) // _STRIDE)
-_NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
-_STEPS: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
+_LONG_NUMBER_SAMPLED: Final = b"0" * (len(_LONG_NUMBER) // _SAMPLE_STRIDE)
+_NON_BRACKET_BYTES: Final = bytes(set(range(256)) - set(b"[]{}"))
+_DEPTH_CHANGES: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
 
 class JSONLimitExceeded(Exception):
@@ -64,13 +64,13 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
             yield
     if escapes > ESCAPES_MAX:
         raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escapes")
-    is_plain = (
+    is_within_limits = (
         containers <= limits.depth
         and (quotes <= 2 * limits.strings or not limits.strings)
         and (max(containers, commas) <= limits.entries or not limits.entries)
         and long_numbers <= LONG_NUMBERS_MAX
     )
-    if not is_plain:
+    if not is_within_limits:
         yield from _check_structure(body, limits)
 
 
@@ -89,9 +89,13 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
         containers += outside_strings.count(b"[") + outside_strings.count(b"{")
         commas += outside_strings.count(b",")
         long_numbers += _count_long_numbers(outside_strings)
-        steps = list(accumulate(map(_STEPS.__getitem__, outside_strings.translate(None, _NO_BRACKETS)), initial=depth))
-        depth = steps[-1]
-        if max(steps) > limits.depth:
+        depths = list(
+            accumulate(
+                map(_DEPTH_CHANGES.__getitem__, outside_strings.translate(None, _NON_BRACKET_BYTES)), initial=depth
+            )
+        )
+        depth = depths[-1]
+        if max(depths) > limits.depth:
             raise JSONLimitExceeded(f"nested more than {limits.depth} deep")
         if quotes > 2 * limits.strings > 0:
             raise JSONLimitExceeded(f"more than {limits.strings} strings")
@@ -123,9 +127,9 @@ def check_unauthenticated_limits(body: bytes) -> None:
 
 def _count_long_numbers(text: bytes) -> int:
     """Count the runs of 320 digits. Sampling every 31st byte is enough to rule them out."""
-    if _LONG_NUMBER_SAMPLED not in text[::_STRIDE].translate(_DIGITS):
+    if _LONG_NUMBER_SAMPLED not in text[::_SAMPLE_STRIDE].translate(_DIGITS_TO_ZEROS):
         return 0
-    return text.translate(_DIGITS).count(_LONG_NUMBER)
+    return text.translate(_DIGITS_TO_ZEROS).count(_LONG_NUMBER)
 
 
 def _split_into_chunks(body: bytes, size: int) -> Iterator[bytes]:

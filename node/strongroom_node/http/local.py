@@ -20,7 +20,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
 
-_CODES: Final = {
+_HEALTH_STATUS_CODES: Final = {
     "activecode": 200,
     "standbycode": 429,
     "sealedcode": 503,
@@ -40,7 +40,11 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
     if head.method not in {"GET", "HEAD"}:
         raise WireError(405, verbs=["GET", "HEAD"])
     fields = parse_query(query)
-    codes = {name: _read_status_code(fields, name, default) for name, default in _CODES.items()} if fields else _CODES
+    codes = (
+        {name: _read_status_code(fields, name, default) for name, default in _HEALTH_STATUS_CODES.items()}
+        if fields
+        else _HEALTH_STATUS_CODES
+    )
     is_standby_ok = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
     state = core.health()
     if core.cluster.is_removed:
@@ -85,10 +89,11 @@ def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedRespon
     return build_json_response(core.leader())
 
 
-def is_local_client(caller: str, local_address: object) -> bool:
+def is_local_client(client_address: str, local_address: object) -> bool:
     """Return whether the client is on this machine. `local_address` is the connection's local socket address."""
-    own_address = local_address[0] if isinstance(local_address, tuple) else caller  # a Unix socket is always local
-    return not caller or caller == own_address or is_in_networks(caller, _LOOPBACK)
+    # A Unix socket is always local.
+    own_address = local_address[0] if isinstance(local_address, tuple) else client_address
+    return not client_address or client_address == own_address or is_in_networks(client_address, _LOOPBACK)
 
 
 def require_local_client(core: "Core", *, is_local: bool) -> None:

@@ -46,12 +46,12 @@ def serve_manual(site: Path, path: str, *, accepts_gzip: bool) -> EncodedRespons
     name = path.removeprefix(ROOT) or "index.html"
     if name not in files or files[name].suffix not in _CONTENT_TYPES:
         return None
-    compressed = files.get(f"{name}.gz") if accepts_gzip else None
+    gzip_file = files.get(f"{name}.gz") if accepts_gzip else None
     try:
-        body = _read_file(compressed or files[name])
+        body = _read_file(gzip_file or files[name])
     except OSError:  # the package was replaced on disk
         return None
-    headers = {**_HEADERS, "Content-Encoding": "gzip"} if compressed else _HEADERS
+    headers = {**_HEADERS, "Content-Encoding": "gzip"} if gzip_file else _HEADERS
     return EncodedResponse(200, body, _CONTENT_TYPES[files[name].suffix], headers)
 
 

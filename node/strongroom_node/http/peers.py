@@ -1,4 +1,4 @@
-"""Handle messages from other nodes: forwarded requests, ceremonies and echoes. Responses are as a client gets them."""
+"""Handle messages from other nodes: forwarded requests, ceremonies and echoes. Responses are encoded as for clients."""
 
 from typing import TYPE_CHECKING, Any, Final
 
@@ -39,8 +39,8 @@ _OPERATIONS: Final = {
     "LIST": Operation.LIST,
     "SCAN": Operation.SCAN,
 }
-_DIGITS_MAX: Final = 19
-_ID_LENGTH_MAX: Final = 64
+_TERM_DIGITS_MAX: Final = 19
+_REQUEST_ID_LENGTH_MAX: Final = 64
 
 
 class PeerRequests:
@@ -149,6 +149,11 @@ class PeerRequests:
 
 def _parse_term(text: str, request_id: str) -> int:
     """Parse the term in which a request may write, and limit its ID, which then goes into a key. Raises WireInvalid."""
-    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX and len(request_id) <= _ID_LENGTH_MAX):
+    if not (
+        text.isascii()
+        and text.isdigit()
+        and len(text) <= _TERM_DIGITS_MAX
+        and len(request_id) <= _REQUEST_ID_LENGTH_MAX
+    ):
         raise WireInvalid("a forwarded request has an invalid term or ID")
     return int(text)

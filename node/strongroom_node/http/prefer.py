@@ -13,9 +13,9 @@ from strongroom_node.sdk.response import EncodedResponse
 NOT_FOUND_AS_OK: Final = "not-found=200"
 
 
-async def apply_preferences(pending: Awaitable[EncodedResponse], header: str) -> EncodedResponse:
+async def apply_preferences(pending_response: Awaitable[EncodedResponse], header: str) -> EncodedResponse:
     """Await a response and apply a `Prefer` header. `Preference-Applied` then tells the client the real status."""
-    response = await pending
+    response = await pending_response
     if response.status != 404 or NOT_FOUND_AS_OK not in (part.strip() for part in header.lower().split(",")):
         return response
     return msgspec.structs.replace(response, status=200).with_headers({"Preference-Applied": NOT_FOUND_AS_OK})

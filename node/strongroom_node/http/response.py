@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import Internal
 from strongroom_node.sdk.internal.envelope import build_envelope, build_envelope_dict
 from strongroom_node.sdk.response import EncodedResponse, Response
 
-_BODILESS: Final = frozenset({204, 304})
+_BODILESS_STATUSES: Final = frozenset({204, 304})
 _ENCODER: Final = msgspec.json.Encoder()
 
 
@@ -53,9 +53,9 @@ def _format_head_prefix(status: int, content_type: str, lines: str, should_close
         phrase = HTTPStatus(status).phrase
     except ValueError:
         phrase = "Status"
-    connection = "Connection: close\r\n" if should_close else ""
-    kind = f"Content-Type: {content_type}\r\n" if content_type.isprintable() and content_type else ""
-    return f"HTTP/1.1 {status} {phrase}\r\n{lines}{kind}{connection}".encode()
+    connection_line = "Connection: close\r\n" if should_close else ""
+    content_type_line = f"Content-Type: {content_type}\r\n" if content_type.isprintable() and content_type else ""
+    return f"HTTP/1.1 {status} {phrase}\r\n{lines}{content_type_line}{connection_line}".encode()
 
 
 class DateLine:
@@ -81,12 +81,12 @@ def serialize_head(
     response: EncodedResponse, static_headers: StaticHeaders, date: bytes, *, should_close: bool
 ) -> bytes:
     """Serialize the status line and headers, up to but excluding the header that frames the body."""
-    start = _format_head_prefix(response.status, response.content_type, static_headers.lines, should_close) + date
+    head_bytes = _format_head_prefix(response.status, response.content_type, static_headers.lines, should_close) + date
     if response.headers:
         for name, value in response.headers.items():
             if name.lower() not in static_headers.custom_names or _is_sandbox_policy(name, value):
-                start += format_header_line(name, value).encode()
-    return start
+                head_bytes += format_header_line(name, value).encode()
+    return head_bytes
 
 
 def _is_sandbox_policy(name: str, value: str) -> bool:
@@ -103,10 +103,10 @@ def serialize_response(
     is_head: bool = False,
 ) -> bytes:
     """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
-    start = serialize_head(response, static_headers, date, should_close=should_close)
+    head_bytes = serialize_head(response, static_headers, date, should_close=should_close)
     body = response.body
-    if response.status in _BODILESS:
-        return start + b"\r\n"
+    if response.status in _BODILESS_STATUSES:
+        return head_bytes + b"\r\n"
     if is_head:
-        return b"%bContent-Length: %d\r\n\r\n" % (start, len(body))
-    return b"%bContent-Length: %d\r\n\r\n%b" % (start, len(body), body)
+        return b"%bContent-Length: %d\r\n\r\n" % (head_bytes, len(body))
+    return b"%bContent-Length: %d\r\n\r\n%b" % (head_bytes, len(body), body)

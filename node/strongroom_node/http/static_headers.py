@@ -10,10 +10,10 @@ _BUILTIN_HEADERS: Final = {
     "Cache-Control": "no-store",
     "Strict-Transport-Security": "max-age=31536000; includeSubDomains",
 }
-_FRAMING: Final = frozenset({"connection", "content-length", "content-type", "date", "transfer-encoding"})
+_FRAMING_HEADERS: Final = frozenset({"connection", "content-length", "content-type", "date", "transfer-encoding"})
 """Headers that only `serialize_response` may set, because they frame the message."""
 
-_LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
+_HEADER_LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
 
 
 class StaticHeaders(NamedTuple):
@@ -56,7 +56,7 @@ def format_static_headers(*layers: Mapping[str, str]) -> str:
 def format_header_line(name: str, value: str) -> str:
     """Format a header line. Return an empty string for an invalid header or a framing header."""
     line = f"{name}: {value}"
-    return f"{line}\r\n" if _LINE.fullmatch(line) is not None and name.lower() not in _FRAMING else ""
+    return f"{line}\r\n" if _HEADER_LINE.fullmatch(line) is not None and name.lower() not in _FRAMING_HEADERS else ""
 
 
 DEFAULT_HEADERS: Final = StaticHeaders(format_static_headers())

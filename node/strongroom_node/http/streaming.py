@@ -9,12 +9,12 @@ async def start_stream(stream: Stream, headers: Mapping[str, str]) -> EncodedRes
     """Build a streaming response with its first chunk, so that an early failure still gets a normal error response."""
     chunks = aiter(stream.pieces)
     try:
-        first = await anext(chunks, b"")
+        first_chunk = await anext(chunks, b"")
     except BaseException:
         stream.pieces.close()
         raise
     status, content_type = (101, "") if stream.content_type == WEBSOCKET else (200, stream.content_type)
-    return EncodedResponse(status, first, content_type, headers or None, _RemainingChunks(stream.pieces, chunks))
+    return EncodedResponse(status, first_chunk, content_type, headers or None, _RemainingChunks(stream.pieces, chunks))
 
 
 class _RemainingChunks:

@@ -19,12 +19,12 @@ from strongroom_node.sdk.response import EncodedResponse
 DIRECTORY: Final = Path(__file__).parents[1] / "ui"
 ROOT: Final = "/ui/"
 
-_TARGET: Final = re.compile(r"/(?:ui(?:/[^?]*)?)?(?=\?|$)")
+_UI_TARGET: Final = re.compile(r"/(?:ui(?:/[^?]*)?)?(?=\?|$)")
 _VAULT_PAGE: Final = re.compile(r"/ui/vault(?!.*/\.\.(/|$))(/.*)?")
 """The URLs of Vault's UI: OIDC callbacks, the OIDC provider's login, and bookmarks. The page interprets them."""
 _GZIP: Final = re.compile(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))", re.IGNORECASE)
-_CSP: Final = "Content-Security-Policy"
-_POLICY: Final = (
+_CSP_HEADER: Final = "Content-Security-Policy"
+_CSP_TEMPLATE: Final = (
     "default-src 'none'; script-src 'self'; style-src 'sha256-{style_hash}'; img-src 'self' data:; connect-src 'self'; "
     "form-action 'none'; frame-ancestors 'none'; base-uri 'none'; require-trusted-types-for 'script'; "
     "trusted-types 'none'"
@@ -70,7 +70,7 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
     }
     style_hash = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
     headers = {
-        _CSP: _POLICY.format(style_hash=style_hash),
+        _CSP_HEADER: _CSP_TEMPLATE.format(style_hash=style_hash),
         "X-Content-Type-Options": "nosniff",
         "Referrer-Policy": "no-referrer",
         "Vary": "Accept-Encoding",
@@ -80,20 +80,20 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
 
 def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
     """Return the response to a request for `/` or below `/ui`, and None for any other. `assets` is None if disabled."""
-    target = _TARGET.match(head.target)
+    target = _UI_TARGET.match(head.target)
     if target is None:
         return None
     if assets is None:
         return _DISABLED
     headers = dict(assets.headers)
     if _is_manual(target[0]):
-        headers[_CSP] = manual.POLICY
+        headers[_CSP_HEADER] = manual.POLICY
     if not components.barrier.is_sealed:
         builtin_names = {name.lower(): name for name in headers}
         for name, values in components.settings.read("ui-headers").items():
             # Browsers enforce every policy in a list, so an operator's policy can only tighten ours.
-            own_policies = [headers[_CSP]] if name.lower() == _CSP.lower() else []
-            headers[builtin_names.get(name.lower(), name)] = ", ".join([*own_policies, *values])
+            builtin_policies = [headers[_CSP_HEADER]] if name.lower() == _CSP_HEADER.lower() else []
+            headers[builtin_names.get(name.lower(), name)] = ", ".join([*builtin_policies, *values])
     return _select_response(assets, head, target[0]).with_headers(headers)
 
 

@@ -31,8 +31,8 @@ DUE_IMMEDIATELY: Final = 1.0
 PAGE_SIZE: Final = 256
 """Maximum leases that one transaction changes."""
 
-_MILLISECONDS: Final = 1000
-_DIGITS: Final = 16
+_MILLISECONDS_PER_SECOND: Final = 1000
+_TIME_HEX_DIGITS: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +50,12 @@ class DueEntry:
 
 def build_due_key(due_time: float, lease_id: str) -> str:
     """Return the key below `due/`. Times are rounded up, so that nothing is due before it has expired."""
-    return f"{math.ceil(due_time * _MILLISECONDS):0{_DIGITS}x}/{lease_id}"
+    return f"{math.ceil(due_time * _MILLISECONDS_PER_SECOND):0{_TIME_HEX_DIGITS}x}/{lease_id}"
 
 
 def parse_due_key(key: str) -> tuple[float, str]:
     """Return the time and the lease ID of a key below `due/`."""
-    return int(key[:_DIGITS], 16) / _MILLISECONDS, key[_DIGITS + 1 :]
+    return int(key[:_TIME_HEX_DIGITS], 16) / _MILLISECONDS_PER_SECOND, key[_TIME_HEX_DIGITS + 1 :]
 
 
 def list_storage_keys(lease: Lease) -> list[str]:
@@ -155,14 +155,14 @@ class LeaseIndex:
 
     # --- due times
 
-    def set_due(self, tx: Transaction, lease_id: str, old: float, new: float, token: str = "") -> None:
+    def set_due(self, tx: Transaction, lease_id: str, old_due: float, new_due: float, token: str = "") -> None:
         """Move an entry from one due time to another; 0 means no entry."""
         index_tx = tx.at(self.view)
-        if old and build_due_key(old, lease_id) != (build_due_key(new, lease_id) if new else ""):
-            index_tx.delete("due/" + build_due_key(old, lease_id))
-        if new:
-            index_tx.put("due/" + build_due_key(new, lease_id), token.encode())
-            self.notify_due(new)
+        if old_due and build_due_key(old_due, lease_id) != (build_due_key(new_due, lease_id) if new_due else ""):
+            index_tx.delete("due/" + build_due_key(old_due, lease_id))
+        if new_due:
+            index_tx.put("due/" + build_due_key(new_due, lease_id), token.encode())
+            self.notify_due(new_due)
 
     def list_due(self, limit: int, until: float = math.inf, after: str = "") -> list[DueEntry]:
         """Return at most `limit` entries in time order: those due by `until`, and the next one.
@@ -212,7 +212,7 @@ class LeaseIndex:
         """Make a secret's lease due immediately. An irrevocable lease is skipped unless `even_irrevocable`."""
         if lease.is_irrevocable and not even_irrevocable:
             return
-        expired = msgspec.structs.replace(
+        expired_lease = msgspec.structs.replace(
             lease, expire_time=min(lease.expire_time, now), due=DUE_IMMEDIATELY, attempts=0, is_irrevocable=False
         )
-        self.put(tx, expired, lease)
+        self.put(tx, expired_lease, lease)

@@ -9,11 +9,11 @@ from strongroom_storage.transaction import Transaction
 SLICE_INTERVAL_SECONDS: Final = 0.002
 """The interval between slices. A slice takes up to half a millisecond, and so does applying its writes."""
 
-OPEN_COMMITS_MAX: Final = 16
+IN_FLIGHT_COMMITS_MAX: Final = 16
 """Maximum transactions in flight. The log accepts 256 at once, and has other writers too."""
 
-STEP_SECONDS: Final = 0.005
-"""One more transaction may be in flight for each multiple of this time that a commit takes.
+LATENCY_PER_COMMIT_SECONDS: Final = 0.005
+"""Each multiple of this commit latency allows one more transaction in flight.
 
 Transactions in flight together are applied together, which blocks requests, so one is best on a fast disk.
 """
@@ -23,18 +23,18 @@ class Pacer:
     """The pacer that decides when the next slice may start. All background lease work shares one."""
 
     def __init__(self) -> None:
-        self._next_at = 0.0
+        self._next_slot_at = 0.0
         self._lock = asyncio.Lock()
 
     async def wait_for_slot(self) -> None:
         """Wait for the next slot. After an idle period, this only yields to the event loop."""
         async with self._lock:
-            await asyncio.sleep(max(0.0, self._next_at - asyncio.get_running_loop().time()))
+            await asyncio.sleep(max(0.0, self._next_slot_at - asyncio.get_running_loop().time()))
             self.record_slice()
 
     def record_slice(self) -> None:
         """Record a slice that starts without waiting, so that other slices are delayed."""
-        self._next_at = max(self._next_at, asyncio.get_running_loop().time() + SLICE_INTERVAL_SECONDS)
+        self._next_slot_at = max(self._next_slot_at, asyncio.get_running_loop().time() + SLICE_INTERVAL_SECONDS)
 
 
 class CommitPipeline:
@@ -68,7 +68,9 @@ class CommitPipeline:
         if len(self._in_flight) >= self._in_flight_max:
             started_at = time.perf_counter()
             await self.finish()
-            self._in_flight_max = min(OPEN_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / STEP_SECONDS))
+            self._in_flight_max = min(
+                IN_FLIGHT_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / LATENCY_PER_COMMIT_SECONDS)
+            )
         if self._has_written:
             await self._pacer.wait_for_slot()
         else:

@@ -14,7 +14,7 @@ from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Operation, Request
 
-COMBINED_MAX: Final = 16
+CACHED_DECISIONS_MAX: Final = 16
 """Cached combinations of the layers' decisions, which are themselves cached for each rule and operation."""
 
 _NO_RULES: Final = RuleTable(())
@@ -40,7 +40,7 @@ class NestedACL(ACL):
     The conditions of all apply.
     """
 
-    __slots__ = ("_caller_paths", "_combined", "_has_conditions", "layers")
+    __slots__ = ("_cached_decisions", "_caller_paths", "_has_conditions", "layers")
 
     def __init__(self, layers: tuple[ACLLayer, ...], caller_paths: frozenset[str]) -> None:
         """Combine the layers, which start with the caller's home. `caller_paths` declare `describes_caller`."""
@@ -48,7 +48,7 @@ class NestedACL(ACL):
         self.layers = layers
         self._caller_paths = caller_paths
         self._has_conditions = any(layer.acl.has_conditions for layer in layers)
-        self._combined: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
+        self._cached_decisions: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
     @property
     def size_bytes(self) -> int:
@@ -92,11 +92,11 @@ class NestedACL(ACL):
             for layer in self.layers
         ]
         key = tuple(map(id, decisions))
-        cached = self._combined.get(key)
+        cached = self._cached_decisions.get(key)
         if cached is None:
-            if len(self._combined) >= COMBINED_MAX:
-                self._combined.clear()
-            cached = self._combined[key] = self._combine(decisions), decisions  # keeps their IDs in use
+            if len(self._cached_decisions) >= CACHED_DECISIONS_MAX:
+                self._cached_decisions.clear()
+            cached = self._cached_decisions[key] = self._combine(decisions), decisions  # prevents reuse of their `id`
         if self._has_conditions and cached[0].allowed:
             return self._add_conditions(cached[0], operation, path)
         return cached[0]

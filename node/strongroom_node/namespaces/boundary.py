@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 CHROOT_HEADER: Final = "X-Strongroom-Chroot-Namespace"
 """Set by a listener with `chroot_namespace`, so that it reaches the active node. A client can only restrict itself."""
 
-_NAMING_FIELDS: Final = {
+_FIELD_BY_SOURCE: Final = {
     NamespaceFrom.TOKEN: "token",
     NamespaceFrom.TOKEN_OR_CALLER: "token",
     NamespaceFrom.LEASE: "lease_id",
@@ -108,8 +108,8 @@ class Boundary:
         home = self._store.find_by_suffix(request.token)
         if home is None or addressed.namespace not in home.chain[:-1] or request.wrap_ttl:
             return None
-        start = endpoint + addressed.namespace.build_prefix(home.namespace)
-        return home if request.path.startswith(start) and request.path != start else None
+        home_prefix = endpoint + addressed.namespace.build_prefix(home.namespace)
+        return home if request.path.startswith(home_prefix) and request.path != home_prefix else None
 
     async def _handle_preflight(
         self, request: Request, endpoint: str, addressed: Lineage, home: Lineage
@@ -128,9 +128,9 @@ class Boundary:
 
     async def _select_namespace(self, request: Request, source: NamespaceFrom) -> Lineage:
         """Return the namespace for a request that concerns the caller's token, or names a token or a lease."""
-        field = _NAMING_FIELDS.get(source)
+        field = _FIELD_BY_SOURCE.get(source)
         if field is not None:
-            with suppress(RequestError):  # the pipeline reports a bad body, once it knows the caller
+            with suppress(RequestError):  # the pipeline reports a bad body, after authentication
                 await read_body(request)
         addressed = self._store.resolve(request.namespace, "")[0]
         if not request.token:

@@ -1,4 +1,4 @@
-"""What one namespace may do with the namespaces below it: create, read, limit, lock and delete them."""
+"""The operations of one namespace on its descendants: create, read, limit, lock and delete them."""
 
 import asyncio
 import hashlib
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from strongroom_node.core.components import Components
     from strongroom_node.namespaces.tree import NamespaceTree
 
-FIRST_FORMAT: Final = 3
+REQUIRED_FORMAT: Final = 3
 """An older node that became active would serve no namespace, and never expire a namespace's leases."""
 
 PAGE_SIZE: Final = 64
@@ -55,7 +55,7 @@ _log = structlog.get_logger("core")
 
 
 class Descendants:
-    """The namespaces below one namespace. All names and paths are relative to it, so none leads up or sideways."""
+    """The namespaces below one namespace. Names and paths are relative to it, and reach no ancestor or sibling."""
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         self._tree, self._store = tree, tree.store
@@ -121,7 +121,7 @@ class Descendants:
         return lineage.namespace.id, relative_path
 
     def open(self, namespace_id: str) -> "Components":
-        """Like `keep_open`, for a caller that is done before its next await."""
+        """Return the components like `keep_open`, but valid only until the caller's next await."""
         return self._tree.open(self._require_within(namespace_id).id).components
 
     @contextmanager
@@ -171,9 +171,9 @@ class Descendants:
         return record
 
     def _draft_child(self, tx: Transaction, name: str) -> NamespaceRecord:
-        if not self._tree.node.barrier.is_format_readable(FIRST_FORMAT):
+        if not self._tree.node.barrier.is_format_readable(REQUIRED_FORMAT):
             raise BadRequest(
-                f"namespaces need storage format {FIRST_FORMAT}, which not all nodes of this cluster support yet: "
+                f"namespaces need storage format {REQUIRED_FORMAT}, which not all nodes of this cluster support yet: "
                 "upgrade or remove the older nodes"
             )
         if len(self._ancestor_ids) >= DEPTH_MAX:
@@ -224,7 +224,7 @@ class Descendants:
     async def lock(self, path: str, depth: int) -> str:
         """Lock a namespace's API, and return the key. `depth` is that of the policy which allows it.
 
-        A lock from further up replaces an existing one, so that a tenant cannot forestall it with its own.
+        An ancestor's lock replaces an existing one, so that a tenant cannot block it by locking first.
         """
         key = random_base62(UNLOCK_KEY_CHARACTERS)
 

@@ -32,7 +32,7 @@ class TenantACLResolver(ACLResolver):
         super().__init__(policies, identity, tokens)
         self._links = links
         self._budget = budget
-        self._nested: dict[tuple[tuple[str, ACL], ...], NestedACL] = {}
+        self._nested_acls: dict[tuple[tuple[str, ACL], ...], NestedACL] = {}
         self.lookup_token = partial(_lookup_token, links, tokens, links.namespace.suffix)
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
@@ -77,25 +77,27 @@ class TenantACLResolver(ACLResolver):
         acl = self._links.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, inline=inline)
         if acl.is_root:
             return acl
-        rules = {home.path: acl}
+        acls_by_path = {home.path: acl}
         for namespace, policies, entity in self.list_memberships(entry) if entry.entity_id else ():
             if entity.policies:
-                rules[namespace.path] = policies.get_acl(entity.policies, entity.context, inline=inline)
-        return self._nest_acls(rules)
+                acls_by_path[namespace.path] = policies.get_acl(entity.policies, entity.context, inline=inline)
+        return self._nest_acls(acls_by_path)
 
-    def _nest_acls(self, rules: dict[str, ACL]) -> NestedACL:
+    def _nest_acls(self, acls_by_path: dict[str, ACL]) -> NestedACL:
         """Combine a guest's ACLs, given by the paths of their namespaces."""
-        key = tuple(rules.items())  # an ACL is the same object while its policies are unchanged
-        nested = self._nested.get(key)
-        if nested is None:
+        key = tuple(acls_by_path.items())  # an ACL is the same object while its policies are unchanged
+        nested_acl = self._nested_acls.get(key)
+        if nested_acl is None:
             chain = (*self._links.ancestors.values(), self._links.namespace)
             layers = tuple(
-                self._build_layer(namespace, rules[namespace.path]) for namespace in chain if namespace.path in rules
+                self._build_layer(namespace, acls_by_path[namespace.path])
+                for namespace in chain
+                if namespace.path in acls_by_path
             )
-            nested = NestedACL(layers, self._links.list_caller_paths())
+            nested_acl = NestedACL(layers, self._links.list_caller_paths())
             # The entry is charged for its layers, because it retains them after their own eviction.
-            self._budget.put(self._nested, key, nested, nested.size_bytes, self._links.namespace.tenant)
-        return nested
+            self._budget.put(self._nested_acls, key, nested_acl, nested_acl.size_bytes, self._links.namespace.tenant)
+        return nested_acl
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
         """Return what `get_acl` compiles for a valid token, starting with its home."""
@@ -120,11 +122,11 @@ class TenantACLResolver(ACLResolver):
         acl = await self._links.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
         if acl.is_root:
             return acl
-        rules = {home.path: acl}
+        acls_by_path = {home.path: acl}
         for namespace, policies, entity in self.list_memberships(entry):
             if entity.policies:
-                rules[namespace.path] = await policies.precompile(entity.policies, entity.context)
-        return self._nest_acls(rules)
+                acls_by_path[namespace.path] = await policies.precompile(entity.policies, entity.context)
+        return self._nest_acls(acls_by_path)
 
     def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:
         """Return a guest's entity as each namespace below its home sees it, down to this one."""

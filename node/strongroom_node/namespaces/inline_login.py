@@ -43,13 +43,13 @@ def build_inline_login(request: Request, login_id: str) -> Request:
     inline_headers: dict[str, str] = {}
     other_headers: CIMultiDict[str] = CIMultiDict()
     for name, value in request.headers.items():
-        lowered = name.lower()
-        if not lowered.startswith(_PREFIX):
+        lowercase_name = name.lower()
+        if not lowercase_name.startswith(_PREFIX):
             other_headers.add(name, value)
-        elif lowered in inline_headers:
+        elif lowercase_name in inline_headers:
             raise BadRequest("expected exactly one value for each inline authentication header")
         else:
-            inline_headers[lowered] = value
+            inline_headers[lowercase_name] = value
     operation = _OPERATIONS.get(inline_headers.get(inline_auth.OPERATION_HEADER.lower(), "update"))
     if operation is None:
         raise BadRequest(f"expected a valid login operation in {inline_auth.OPERATION_HEADER}")

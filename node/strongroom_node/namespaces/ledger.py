@@ -28,12 +28,12 @@ from strongroom_storage.transaction import Transaction
 CURRENT_REQUEST: Final[ContextVar[Request | None]] = ContextVar("tenant request", default=None)
 """The request that this task handles in a namespace other than root. Without one, no limit applies."""
 
-_HAS_GROWN: Final = Request(Operation.DELETE, "")
+_BYTE_LIMIT_EXEMPT_REQUEST: Final = Request(Operation.DELETE, "")
 """Replaces a request once it has added bytes, so that the byte limit never stops a request half-way."""
 
-_ENGINE_DATA: Final = "logical/"
+_ENGINE_DATA_PREFIX: Final = "logical/"
 
-_ADVANCE_BATCH: Final = 32
+_ADVANCE_BATCH_SIZE: Final = 32
 """Due times that one transaction moves, which takes about a millisecond."""
 
 REVOCATION_RESERVE_BYTES: Final = 1 << 20
@@ -51,7 +51,7 @@ class WorkKind(StrEnum):
 
 
 class LedgerEntry(msgspec.Struct, frozen=True, array_like=True):
-    """The usage of a namespace's subtree, and when the namespace itself has work next, in Unix seconds."""
+    """The usage of a namespace's subtree, and the next due times of the namespace's own work, in Unix seconds."""
 
     usage: Usage = NO_USAGE
     leases_due: float = math.inf
@@ -80,7 +80,7 @@ class Ledger:
         self._store = store
         self._now = now
         self._entries = barrier.view(PREFIX + "ledger/")
-        self._due = barrier.view(PREFIX + "due/")
+        self._due_index = barrier.view(PREFIX + "due/")
         self._due_listeners: list[Callable[[float], None]] = []
 
     def add_due_listener(self, listener: Callable[[float], None]) -> None:
@@ -97,15 +97,15 @@ class Ledger:
     def record_write(self, tx: Transaction) -> None:
         """Add the bookkeeping for a transaction's writes. Raises TooManyRequests or NotFound to reject them all."""
         by_namespace: dict[str, list[tuple[str, int, int]]] = {}
-        for key, before, after in tx.list_size_changes():
+        for key, old_size, new_size in tx.list_size_changes():
             if key.startswith(TENANT_PREFIX):
-                namespace_id, _, relative = key[len(TENANT_PREFIX) :].partition("/")
-                by_namespace.setdefault(namespace_id, []).append((relative, before, after))
+                namespace_id, _, relative_key = key[len(TENANT_PREFIX) :].partition("/")
+                by_namespace.setdefault(namespace_id, []).append((relative_key, old_size, new_size))
         for namespace_id, changes in by_namespace.items():
             record = self._store.get(namespace_id, tx) if namespace_id else None
             if record is not None and not (record.tainted and CURRENT_REQUEST.get() is not None):
                 self._record_changes(tx, record, changes)
-            elif record is not None or any(after >= 0 for _, _, after in changes):
+            elif record is not None or any(new_size >= 0 for _, _, new_size in changes):
                 raise build_not_found_error()  # the deletion could miss what a late request writes
 
     def _record_changes(self, tx: Transaction, record: NamespaceRecord, changes: list[tuple[str, int, int]]) -> None:
@@ -116,7 +116,7 @@ class Ledger:
         entry = entries.get_checked(record.id, decode_entry)
         if entry is None or record.tainted:  # built-in mounts are not counted; `close` subtracts the others
             change = replace(change, mounts=0)
-        core_keys = [key.encode() for key, _, _ in changes if not key.startswith(_ENGINE_DATA)]
+        core_keys = [key.encode() for key, _, _ in changes if not key.startswith(_ENGINE_DATA_PREFIX)]
         if core_keys and not record.tainted:
             for name in list_generation_classes(core_keys):
                 self._store.create_tenant_scope(record.id).mark_changed(tx, name.decode())
@@ -125,23 +125,25 @@ class Ledger:
             change = replace(change, namespaces=1)
         else:
             periodic_due = min(entry.periodic_due, self._now() + PERIOD_SECONDS)
-            updated = LedgerEntry(entry.usage.add(change), min(entry.leases_due, due), periodic_due, entry.writes + 1)
+            updated_entry = LedgerEntry(
+                entry.usage.add(change), min(entry.leases_due, due), periodic_due, entry.writes + 1
+            )
             if record.limits is not None:
-                _enforce_limits(record, updated.usage, change)
-            self._put_entry(entries, record.id, entry, updated)
+                _enforce_limits(record, updated_entry.usage, change)
+            self._put_entry(entries, record.id, entry, updated_entry)
         if record.ancestors:
             self._add_to_ancestors(entries, record, change)
         if change.size > 0 and CURRENT_REQUEST.get() is not None:
-            CURRENT_REQUEST.set(_HAS_GROWN)
+            CURRENT_REQUEST.set(_BYTE_LIMIT_EXEMPT_REQUEST)
 
     def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, change: Usage) -> None:
         for ancestor_id in record.ancestors if change != NO_USAGE else ():
             entry = entries.get_checked(ancestor_id, decode_entry) or LedgerEntry()
-            updated = replace(entry, usage=entry.usage.add(change))
+            updated_entry = replace(entry, usage=entry.usage.add(change))
             ancestor = self._store.get(ancestor_id, entries)
             if ancestor is not None and ancestor.limits is not None:
-                _enforce_limits(ancestor, updated.usage, change)
-            self._put_entry(entries, ancestor_id, entry, updated)
+                _enforce_limits(ancestor, updated_entry.usage, change)
+            self._put_entry(entries, ancestor_id, entry, updated_entry)
 
     def _put_entry(self, entries: Transaction, namespace_id: str, before: LedgerEntry, after: LedgerEntry) -> None:
         entries.put_checked(namespace_id, _encode(after), decode_entry, after)
@@ -150,49 +152,49 @@ class Ledger:
         if before.periodic_due != after.periodic_due:
             self._move_due(entries, f"{namespace_id}/{WorkKind.PERIODIC}", before.periodic_due, after.periodic_due)
 
-    def _move_due(self, tx: Transaction, name: str, old: float, new: float) -> None:
-        if old != math.inf:
-            tx.at(self._due).delete(build_due_key(old, name))
-        if new != math.inf:
-            tx.at(self._due).put(build_due_key(new, name), encode_write_time(self._now()))
+    def _move_due(self, tx: Transaction, name: str, old_due: float, new_due: float) -> None:
+        if old_due != math.inf:
+            tx.at(self._due_index).delete(build_due_key(old_due, name))
+        if new_due != math.inf:
+            tx.at(self._due_index).put(build_due_key(new_due, name), encode_write_time(self._now()))
             for listener in self._due_listeners:
-                listener(new)
+                listener(new_due)
 
     # --- scheduled work
 
     def list_due(self, tx: Transaction, limit: int) -> list[DueWork]:
         """Return the first entries of the due index in time order, including those in flight."""
         entries = []
-        for key in tx.at(self._due).walk(limit=limit):
+        for key in tx.at(self._due_index).walk(limit=limit):
             due_time, name = parse_due_key(key)
             namespace_id, _, kind = name.partition("/")
             entries.append(DueWork(due_time, namespace_id, WorkKind(kind), key))
         return entries
 
     def set_due(self, tx: Transaction, namespace_id: str, kind: WorkKind, due_time: float) -> None:
-        """Set when an existing namespace has work of one kind next; infinity for never."""
+        """Set the next due time of one kind of work in an existing namespace; infinity for never."""
         entry = self.get(namespace_id, tx)
-        updated = (
+        updated_entry = (
             replace(entry, leases_due=due_time) if kind is WorkKind.LEASES else replace(entry, periodic_due=due_time)
         )
-        if updated != entry:
-            self._put_entry(tx.at(self._entries), namespace_id, entry, updated)
+        if updated_entry != entry:
+            self._put_entry(tx.at(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
-        """Make the work due now that a clock that was ahead has scheduled. Its visit computes the time again."""
-        async for key, _seconds_ahead in iter_entries_from_future(self._due, "", self._now()):
+        """Make work due immediately if it was scheduled while the clock was ahead. Its visit recomputes the time."""
+        async for key, _seconds_ahead in iter_entries_from_future(self._due_index, "", self._now()):
             namespace_id, _, kind = parse_due_key(key)[1].partition("/")
-            with self._due.transaction() as tx:
+            with self._due_index.transaction() as tx:
                 if tx.get(key) is not None and self._store.get(namespace_id, tx) is not None:
                     self.set_due(tx, namespace_id, WorkKind(kind), self._now())
             await tx.commit()
 
     async def advance_due_times(self, seconds: float) -> None:
-        """Make the work due now that is scheduled for the next `seconds`. Its visit computes the time again."""
+        """Make work due immediately if it is scheduled within `seconds`. Its visit recomputes the time."""
         now = self._now()
         after, end = build_due_key(now, "~"), build_due_key(now + seconds, "~")
-        while keys := [key for key in self._due.walk("", after, _ADVANCE_BATCH) if key < end]:
-            with self._due.transaction() as tx:
+        while keys := [key for key in self._due_index.walk("", after, _ADVANCE_BATCH_SIZE) if key < end]:
+            with self._due_index.transaction() as tx:
                 for key in keys:
                     namespace_id, _, kind = parse_due_key(key)[1].partition("/")
                     if tx.get(key) is not None and self._store.get(namespace_id, tx) is not None:
@@ -202,7 +204,7 @@ class Ledger:
 
     def delete_due(self, tx: Transaction, work: DueWork) -> None:
         """Delete an entry of the due index whose namespace does not exist."""
-        tx.at(self._due).delete(work.key)
+        tx.at(self._due_index).delete(work.key)
 
     def close(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete the entry of an emptied namespace, and subtract what is left of its usage from its ancestors."""
@@ -212,16 +214,16 @@ class Ledger:
         entries.delete(record.id)
 
 
-def _enforce_limits(record: NamespaceRecord, after: Usage, change: Usage) -> None:
+def _enforce_limits(record: NamespaceRecord, new_usage: Usage, change: Usage) -> None:
     """Raise TooManyRequests if the current request's change exceeds one of a namespace's limits."""
     request = CURRENT_REQUEST.get()
     if request is None or record.limits is None:
         return
     declaration = request.declaration
     if request.stores_input:
-        after = replace(after, size=after.size - REVOCATION_RESERVE_BYTES)
+        new_usage = replace(new_usage, size=new_usage.size - REVOCATION_RESERVE_BYTES)
     elif request.operation is Operation.DELETE or (declaration is not None and declaration.may_exceed_byte_limit):
         change = replace(change, size=0)
-    if (exceeded := find_exceeded_limit(record.limits, after, change)) is not None:
-        name, limit = exceeded
+    if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, change)) is not None:
+        name, limit = exceeded_limit
         raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}')

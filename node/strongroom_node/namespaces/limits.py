@@ -1,4 +1,4 @@
-"""What a write changes in a namespace's usage, and which limit it would exceed. Pure."""
+"""Computes how a write changes a namespace's usage, and which limit it would exceed. Pure."""
 
 import math
 from collections.abc import Iterable
@@ -10,14 +10,14 @@ from strongroom_node.lease_index.index import parse_due_key
 from strongroom_node.namespaces.store import NamespaceLimits
 from strongroom_storage.scope import CHANGE_MARKERS
 
-_LEASES: Final = "lease/id/"
-_SCHEDULES: Final = ("lease/due/", "lease/when/")
-_MOUNTS: Final = ("core/mounts/", "core/auth/")
+_LEASE_PREFIX: Final = "lease/id/"
+_DUE_INDEX_PREFIXES: Final = ("lease/due/", "lease/when/")
+_MOUNT_PREFIXES: Final = ("core/mounts/", "core/auth/")
 
-_SERVER_RECORDS: Final = (CHANGE_MARKERS, "counters/")
+_SERVER_RECORD_PREFIXES: Final = (CHANGE_MARKERS, "counters/")
 """Records that the server writes on its own. They are neither counted nor a reason for periodic work."""
 
-_UNCOUNTED: Final = ("lease/", "token/id/", "token/accessor/", "token/parent/")
+_SIZE_EXEMPT_PREFIXES: Final = ("lease/", "token/id/", "token/accessor/", "token/parent/")
 """Tokens and leases have their own limit, so that a tenant at its byte limit can still log in and revoke."""
 
 
@@ -54,30 +54,30 @@ def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
     """Sum up written keys, relative to the namespace, with their values' sizes before and after; -1 means absent."""
     size = leases = mounts = 0
     due, is_tenant_data = math.inf, False
-    for key, before, after in changes:
-        if key.startswith(_SERVER_RECORDS):
+    for key, old_size, new_size in changes:
+        if key.startswith(_SERVER_RECORD_PREFIXES):
             continue
         is_tenant_data = True
-        added = (after >= 0) - (before >= 0)
-        if not key.startswith(_UNCOUNTED):
-            size += max(after, 0) - max(before, 0) + (added and added * len(key.encode()))
-            if added and key.startswith(_MOUNTS):
-                mounts += added
-        elif key.startswith(_LEASES):
-            leases += added
-        elif after >= 0 and key.startswith(_SCHEDULES):
+        key_delta = (new_size >= 0) - (old_size >= 0)
+        if not key.startswith(_SIZE_EXEMPT_PREFIXES):
+            size += max(new_size, 0) - max(old_size, 0) + (key_delta and key_delta * len(key.encode()))
+            if key_delta and key.startswith(_MOUNT_PREFIXES):
+                mounts += key_delta
+        elif key.startswith(_LEASE_PREFIX):
+            leases += key_delta
+        elif new_size >= 0 and key.startswith(_DUE_INDEX_PREFIXES):
             due = min(due, parse_due_key(key.split("/", 2)[2])[0])
     return WriteSummary(Usage(size, leases, mounts), due, is_tenant_data)
 
 
-def find_exceeded_limit(limits: NamespaceLimits, after: Usage, change: Usage) -> tuple[str, int] | None:
-    """Return the name and value of a limit that a change exceeds. What does not grow may stay above its limit."""
-    for name, limit, used, added in (
-        ("max_namespaces", limits.max_namespaces, after.namespaces, change.namespaces),
-        ("max_mounts", limits.max_mounts, after.mounts, change.mounts),
-        ("max_leases", limits.max_leases, after.leases, change.leases),
-        ("max_bytes", limits.max_bytes, after.size, change.size),
+def find_exceeded_limit(limits: NamespaceLimits, new_usage: Usage, change: Usage) -> tuple[str, int] | None:
+    """Return the name and value of a limit that a change exceeds. Only an increase can exceed a limit."""
+    for name, limit, used, increase in (
+        ("max_namespaces", limits.max_namespaces, new_usage.namespaces, change.namespaces),
+        ("max_mounts", limits.max_mounts, new_usage.mounts, change.mounts),
+        ("max_leases", limits.max_leases, new_usage.leases, change.leases),
+        ("max_bytes", limits.max_bytes, new_usage.size, change.size),
     ):
-        if added > 0 and 0 < limit < used:
+        if increase > 0 and 0 < limit < used:
             return name, limit
     return None

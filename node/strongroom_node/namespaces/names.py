@@ -19,12 +19,12 @@ RESERVED_NAMES: Final = frozenset({".", "..", "root", "sys", "audit", "auth", "c
 
 # Printable ASCII, because a name appears in a header. `+` and `*` are wildcards in policies, and the other excluded
 # characters would end or escape the path of a URL.
-_NAME: Final = re.compile(r"(?:(?![/+*?#%\\])[!-~])+")
+_NAME_PATTERN: Final = re.compile(r"(?:(?![/+*?#%\\])[!-~])+")
 
 
 def is_valid_name(name: str) -> bool:
     """Return whether a namespace can have this name."""
-    return len(name) <= NAME_CHARACTERS_MAX and name not in RESERVED_NAMES and _NAME.fullmatch(name) is not None
+    return len(name) <= NAME_CHARACTERS_MAX and name not in RESERVED_NAMES and _NAME_PATTERN.fullmatch(name) is not None
 
 
 def validate_name(name: str) -> None:

@@ -31,7 +31,7 @@ class TenantGuard:
     def check_quotas(self, request: Request, route: QuotaRoute | None = None) -> None:
         """Count a request against the namespace's rates and root's quotas. Raises TooManyRequests.
 
-        The nearest limit comes first, so that a rejected request takes nothing from a sibling's share.
+        The nearest limit comes first, so that a rejected request does not count against an ancestor's limit.
         """
         node = self._node
         for record in self.lineage.rate_limited:
@@ -47,7 +47,7 @@ class TenantGuard:
 
 
 class TenantPipeline(Pipeline):
-    """The pipeline of a namespace other than root. `root_router` knows the paths that exist only there."""
+    """The pipeline of a namespace other than root. `root_router` identifies the root-only paths."""
 
     def __init__(
         self,

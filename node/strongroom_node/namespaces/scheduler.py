@@ -1,6 +1,6 @@
 """Runs the scheduled work of all namespaces other than root, on the active node.
 
-A visit opens one namespace, does what is due, and stores when there is more. An idle namespace is never opened. Visits
+A visit opens one namespace, runs its due work, and stores the next due time. An idle namespace is never opened. Visits
 run concurrently and share the pacer of all lease work, so a tenant with many due leases takes only its turn.
 """
 
@@ -14,7 +14,7 @@ import structlog
 from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
 from strongroom_node.expiration.clock_steps import ClockStepDetector
 from strongroom_node.expiration.revocation import is_fatal_error
-from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_SECONDS
+from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_INTERVAL_SECONDS
 from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.namespaces.ledger import DueWork, WorkKind
 from strongroom_node.namespaces.store import NamespaceRecord
@@ -43,8 +43,8 @@ class NamespaceScheduler:
     def __init__(self, tree: "NamespaceTree") -> None:
         self._tree, self._store, self._ledger, self._now = tree, tree.store, tree.ledger, tree.node.now
         self._visits = BackgroundTasks()
-        self._running: set[tuple[str, WorkKind]] = set()
-        self._requested: set[str] = set()
+        self._running_visits: set[tuple[str, WorkKind]] = set()
+        self._requested_ids: set[str] = set()
         self._wake = asyncio.Event()
         self._sleeps_until = math.inf
         self._active_since = -math.inf
@@ -71,11 +71,11 @@ class NamespaceScheduler:
                         await self._wake.wait()
         finally:
             await self._visits.stop()
-            self._running.clear()
+            self._running_visits.clear()
 
     def request_visit(self, namespace_id: str) -> None:
         """Visit a namespace for work that is only in its memory, such as a tidy."""
-        self._requested.add(namespace_id)
+        self._requested_ids.add(namespace_id)
         self._wake.set()
 
     def _on_due(self, due_time: float) -> None:
@@ -89,25 +89,25 @@ class NamespaceScheduler:
         if self._clock_steps.needs_correction():
             await self._ledger.correct_due_times()
             self._clock_steps.mark_corrected()
-        for namespace_id in list(self._requested):
+        for namespace_id in list(self._requested_ids):
             if self._start_visit(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
-                self._requested.remove(namespace_id)
-        limit = len(self._running) + PAGE_SIZE
+                self._requested_ids.remove(namespace_id)
+        limit = len(self._running_visits) + PAGE_SIZE
         with self._store.transaction() as tx:  # sees an entry whose commit is still in flight
             due_entries = self._ledger.list_due(tx, limit)
         for work in due_entries:
             if work.at > self._now():
                 return work.at
-            if len(self._running) < VISITS_MAX and self._start_visit(work):
+            if len(self._running_visits) < VISITS_MAX and self._start_visit(work):
                 await self._tree.node.lease_pacer.wait_for_slot()
-        # The end of a visit wakes the scheduler. More may be due before that, if the list was cut short.
-        has_more = len(self._running) < VISITS_MAX and len(due_entries) == limit
+        # The end of a visit wakes the scheduler. More may be due before that, if the list was truncated.
+        has_more = len(self._running_visits) < VISITS_MAX and len(due_entries) == limit
         return self._now() if has_more else math.inf
 
     def _start_visit(self, work: DueWork) -> bool:
-        if (work.namespace_id, work.kind) in self._running:
+        if (work.namespace_id, work.kind) in self._running_visits:
             return False
-        self._running.add((work.namespace_id, work.kind))
+        self._running_visits.add((work.namespace_id, work.kind))
         self._visits.spawn(f"namespace {work.namespace_id} {work.kind}", self._run_visit(work))
         return True
 
@@ -127,7 +127,7 @@ class NamespaceScheduler:
             _log.warning("namespace scheduler failed; retrying", error=type(error).__name__)
             await asyncio.sleep(STORAGE_RETRY_SECONDS)
         finally:
-            self._running.discard((work.namespace_id, work.kind))
+            self._running_visits.discard((work.namespace_id, work.kind))
             self._wake.set()
 
     async def _visit(self, work: DueWork) -> None:
@@ -137,7 +137,7 @@ class NamespaceScheduler:
         elif work.kind is WorkKind.PERIODIC:
             await self._run_periodic_work(record)
         elif await self._process_leases(record) <= self._now():
-            await asyncio.sleep(ROUND_SECONDS)
+            await asyncio.sleep(ROUND_INTERVAL_SECONDS)
 
     async def _postpone(self, work: DueWork) -> None:
         with self._store.transaction() as tx:
@@ -148,7 +148,7 @@ class NamespaceScheduler:
         await tx.commit()
 
     async def _process_leases(self, record: NamespaceRecord) -> float:
-        """Expire leases and run tasks, or continue the namespace's deletion. Return when more is due."""
+        """Expire leases and run tasks, or continue the namespace's deletion. Return the next due time."""
         with self._tree.keep_open(record.id) as runtime:
             worker = runtime.components.expiration
             worker.on_became_active(self._active_since)
@@ -157,14 +157,14 @@ class NamespaceScheduler:
             elif await advance_deletion(self._tree, runtime, record):
                 return math.inf
         with self._store.transaction() as tx:
-            current, now = self._store.get(record.id, tx), self._now()
-            if current is None:
+            current_record, now = self._store.get(record.id, tx), self._now()
+            if current_record is None:
                 return math.inf
             # A namespace with more work goes to the end of the queue, and nearby expiries share a visit.
-            due = worker.find_next_due(tx, with_tasks=not current.tainted)
-            due = now if due <= now else max(due, now + ROUND_SECONDS)
-            if current.tainted:
-                due = now if current != record else min(due, now + FAILURE_RETRY_SECONDS)
+            due = worker.find_next_due(tx, with_tasks=not current_record.tainted)
+            due = now if due <= now else max(due, now + ROUND_INTERVAL_SECONDS)
+            if current_record.tainted:
+                due = now if current_record != record else min(due, now + FAILURE_RETRY_SECONDS)
             self._ledger.set_due(tx, record.id, WorkKind.LEASES, due)
         await tx.commit()
         return due

@@ -74,7 +74,7 @@ decode_record: Final = msgspec.msgpack.Decoder(NamespaceRecord).decode
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """A namespace with the state of it and its ancestors that each request checks."""
+    """A namespace and its ancestors, with the state that each request checks."""
 
     namespace: Namespace
     header: str

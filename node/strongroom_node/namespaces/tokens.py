@@ -69,14 +69,14 @@ class TenantTokenStore(TokenStore):
 
         The caller raises unless the token is still valid, which discards the shadow.
         """
-        local = tx.get_checked("id/" + key, decode_entry)
-        if local is not None and (local.type != SHADOW or local.revoked):
-            return local
+        local_entry = tx.get_checked("id/" + key, decode_entry)
+        if local_entry is not None and (local_entry.type != SHADOW or local_entry.revoked):
+            return local_entry
         for view in self._ancestors:
             home_tx = tx.at(view)
             owner = home_tx.get_checked("id/" + key, decode_entry)
             if owner is not None and owner.type != SHADOW:
-                if local is None:
+                if local_entry is None:
                     shadow = TokenEntry(key=key, type=SHADOW, path="auth/token/shadow", namespace=owner.namespace)
                     tx.put("id/" + key, encode_entry(shadow))
                     home_tx.put(build_link_key(key, self.namespace), b"")

@@ -48,7 +48,7 @@ class NamespaceRuntime:
         self._is_evicted = False
 
     def release(self) -> None:
-        """End one use. The last user of an evicted namespace closes it."""
+        """Decrement the reference count `users`. An evicted namespace is closed when it reaches 0."""
         self.users -= 1
         if self._is_evicted:
             self.evict()
@@ -79,17 +79,17 @@ class NamespaceTree:
         self.root = NamespaceRuntime(self, ROOT_LINEAGE)
         self.open_max = OPEN_NAMESPACES_MAX
         self.opened_count = 0
-        self._open: OrderedDict[str, NamespaceRuntime] = OrderedDict()
+        self._open_runtimes: OrderedDict[str, NamespaceRuntime] = OrderedDict()
         self._declarations: list[Callable[[NamespaceRuntime], EngineType]] = []
         self._is_closed = False
 
     @property
     def open_count(self) -> int:
         """Return the number of open namespaces other than root."""
-        return len(self._open)
+        return len(self._open_runtimes)
 
     def register(self, declare: Callable[[NamespaceRuntime], EngineType]) -> None:
-        """Give every namespace an engine type that works on its components. Call this before the first request."""
+        """Register an engine type in every namespace, bound to its components. Call this before the first request."""
         self._declarations.append(declare)
         self.root.components.plugins.register(declare(self.root))
 
@@ -98,9 +98,9 @@ class NamespaceTree:
 
         The next call may evict it. Use `keep_open` to route or to call engines after that, or after an `await`.
         """
-        runtime = self._open.get(namespace_id)
+        runtime = self._open_runtimes.get(namespace_id)
         if runtime is not None:
-            self._open.move_to_end(namespace_id)
+            self._open_runtimes.move_to_end(namespace_id)
             return runtime
         if namespace_id == ROOT_ID:
             return self.root
@@ -110,7 +110,7 @@ class NamespaceTree:
         if lineage is None:
             raise build_not_found_error()
         self._evict_idle()
-        runtime = self._open[namespace_id] = NamespaceRuntime(self, lineage)
+        runtime = self._open_runtimes[namespace_id] = NamespaceRuntime(self, lineage)
         for declare in self._declarations:
             runtime.components.plugins.register(declare(runtime))
         self.opened_count += 1
@@ -127,31 +127,31 @@ class NamespaceTree:
             runtime.release()
 
     def _evict_idle(self) -> None:
-        """Make room for one more. A namespace in use stays: a second instance would not share its locks."""
-        for _ in range(len(self._open)):
-            if len(self._open) < self.open_max:
+        """Evict idle namespaces until one more fits. One in use stays: a second instance would not share its locks."""
+        for _ in range(len(self._open_runtimes)):
+            if len(self._open_runtimes) < self.open_max:
                 return
-            namespace_id, runtime = next(iter(self._open.items()))
+            namespace_id, runtime = next(iter(self._open_runtimes.items()))
             if runtime.users:
-                self._open.move_to_end(namespace_id)
+                self._open_runtimes.move_to_end(namespace_id)
             else:
                 self.evict(namespace_id)
 
     def evict(self, namespace_id: str) -> None:
         """Close a namespace if it is open. Its next use opens it again."""
-        if (runtime := self._open.pop(namespace_id, None)) is not None:
+        if (runtime := self._open_runtimes.pop(namespace_id, None)) is not None:
             runtime.evict()
 
     def close_engines(self) -> None:
         """Close all engines and all namespaces but root, after a loss of leadership or a restore."""
-        for namespace_id in list(self._open):
+        for namespace_id in list(self._open_runtimes):
             self.evict(namespace_id)
         self.root.components.router.close_engines()
 
     async def close(self) -> None:
         """Close everything, and open nothing until `reopen`. In the meantime, routing raises Sealed."""
         self._is_closed = True
-        for runtime in self._open.values():
+        for runtime in self._open_runtimes.values():
             runtime.components.router.start_closing()
         self.close_engines()
         await self.root.components.router.close()

@@ -18,23 +18,23 @@ async def list_accessible_paths(
     """Return the relative paths of the descendants in which the caller's policies permit anything."""
 
     async def walk(
-        parent: NamespaceRecord | None, acl: ACL, base: str, entity: ResolvedEntity | None
+        parent: NamespaceRecord | None, acl: ACL, base_path: str, entity: ResolvedEntity | None
     ) -> AsyncIterator[str]:
-        """Walk below `parent` with the ACL and the entity of the namespace at the path `base`."""
+        """Walk below `parent` with the ACL and the entity of the namespace at the path `base_path`."""
         async for child in descendants.iter_children(parent=parent):
             if child.tainted:
                 continue
-            child_acl, child_base, child_entity = acl, base, entity
+            child_acl, child_base_path, child_entity = acl, base_path, entity
             if entity is not None and list_guest_group_ids(descendants.create_view(child, "identity/"), entity):
                 try:
                     with descendants.keep_open(child.id) as child_components:
                         child_acl = await child_components.acl_resolver.load_acl(entry, identity_policies)
-                        child_base, child_entity = child.path, _resolve_entity(child_components, entry)
+                        child_base_path, child_entity = child.path, _resolve_entity(child_components, entry)
                 except NotFound:  # deleted in the meantime
                     continue
-            if child_acl.has_mount_access(child.path[len(child_base) :]):
+            if child_acl.has_mount_access(child.path[len(child_base_path) :]):
                 yield child.path[len(components.namespace.path) :]
-            async for path in walk(child, child_acl, child_base, child_entity):
+            async for path in walk(child, child_acl, child_base_path, child_entity):
                 yield path
 
     own_acl = await components.acl_resolver.load_acl(entry, identity_policies)

@@ -8,13 +8,13 @@ from typing import Final
 
 import msgspec
 
-CLIENTS_MAX: Final = 1 << 17
+BUCKET_COUNT: Final = 1 << 17
 """The number of buckets. Two clients that collide reset each other's count, which can only favor them."""
 
 _WINDOW: Final = Struct("=Qddd")
 """A window: owner hash, start time, requests used, and the time a block expires. Times are in seconds."""
 
-TABLE_BYTES: Final = CLIENTS_MAX * _WINDOW.size
+TABLE_BYTES: Final = BUCKET_COUNT * _WINDOW.size
 
 
 class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
@@ -148,19 +148,19 @@ class RateLimitBuckets:
     def count_request(self, rule: RateLimit, client: str, now: float) -> RateLimitDecision:
         """Count one request of `client` under `rule`."""
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
-        owner = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
-        offset = owner % CLIENTS_MAX * _WINDOW.size
-        stored_owner, started, request_count, blocked_until = _WINDOW.unpack_from(self._table, offset)
-        if stored_owner != owner:
-            started, request_count, blocked_until = now, 0.0, 0.0
-        if now >= started + rule.interval or now < started:
-            started, request_count = now, 0.0
+        owner_hash = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
+        offset = owner_hash % BUCKET_COUNT * _WINDOW.size
+        stored_hash, window_start, request_count, blocked_until = _WINDOW.unpack_from(self._table, offset)
+        if stored_hash != owner_hash:
+            window_start, request_count, blocked_until = now, 0.0, 0.0
+        if now >= window_start + rule.interval or now < window_start:
+            window_start, request_count = now, 0.0
         if now < blocked_until:
             retry_after = blocked_until - now
         elif request_count + 1.0 > max(rule.rate, 1.0):
             blocked_until = now + rule.block_interval if rule.block_interval else 0.0
-            retry_after = max(started + rule.interval, blocked_until) - now
+            retry_after = max(window_start + rule.interval, blocked_until) - now
         else:
             request_count, blocked_until, retry_after = request_count + 1.0, 0.0, 0.0
-        _WINDOW.pack_into(self._table, offset, owner, started, request_count, blocked_until)
+        _WINDOW.pack_into(self._table, offset, owner_hash, window_start, request_count, blocked_until)
         return RateLimitDecision(allowed=not retry_after, retry_after_seconds=retry_after)

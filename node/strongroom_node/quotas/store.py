@@ -18,11 +18,11 @@ from strongroom_storage.view import DecodedRecord
 EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
 """The paths that are exempt by default, because operators need them in an emergency."""
 
-_RULES: Final = "rate-limit/"
-_CHANGES: Final = "changes"
+_RULES_PREFIX: Final = "rate-limit/"
+_CHANGES_KEY: Final = "changes"
 _CHANGES_FORMAT: Final = 4
 """Nodes of earlier formats change rules without recording it."""
-_NAMES_MAX: Final = 64
+_CHANGED_NAMES_MAX: Final = 64
 """Several times Terraform's default parallelism. A process that missed more changes scans all rules."""
 
 
@@ -128,11 +128,11 @@ class QuotaStore:
         generation = self._barrier.generation("quota")
         if generation == self._generation:
             return
-        packed = self._view.get(_CHANGES)
+        packed = self._view.get(_CHANGES_KEY)
         changes = None if packed is None else _decode_changes(packed)
         names = None if changes is None else self._list_changed_names(changes, generation)
         if names is None:
-            self._rules = self._view.table(_RULES, _decode_rate_limit, self._rules)
+            self._rules = self._view.table(_RULES_PREFIX, _decode_rate_limit, self._rules)
             self._limits = RateLimits(record.value for record in self._rules.values())
         else:
             for name in filter(None, names):
@@ -148,27 +148,29 @@ class QuotaStore:
             return None
         new_count = changes.count - self._change_count
         # A generation can cover several changes. More generations than changes reveal a write through `sys/raw`.
-        return changes.names[-new_count:] if 0 < generation - self._generation <= new_count <= _NAMES_MAX else None
+        return (
+            changes.names[-new_count:] if 0 < generation - self._generation <= new_count <= _CHANGED_NAMES_MAX else None
+        )
 
     def _reload_rule(self, name: str) -> None:
-        if (previous := self._rules.pop(name, None)) is not None:
-            self._limits.remove(previous.value)
-        if (packed := self._view.get(_RULES + name)) is not None:
+        if (old_record := self._rules.pop(name, None)) is not None:
+            self._limits.remove(old_record.value)
+        if (packed := self._view.get(_RULES_PREFIX + name)) is not None:
             rule = _decode_rate_limit(packed)
-            self._rules[name] = DecodedRecord(self._replacements, self._view.index_of(_RULES + name), rule)
+            self._rules[name] = DecodedRecord(self._replacements, self._view.index_of(_RULES_PREFIX + name), rule)
             self._limits.add(rule)
 
     async def put(self, rule: RateLimit) -> None:
         """Store a rate limit, which resets the counts of its clients."""
         with self._view.transaction() as tx:
-            tx.put(_RULES + rule.name, msgspec.msgpack.encode(rule))
+            tx.put(_RULES_PREFIX + rule.name, msgspec.msgpack.encode(rule))
             self._record_change(tx, rule.name)
         await tx.commit()
 
     async def delete(self, name: str) -> None:
         """Delete a rate limit."""
         with self._view.transaction() as tx:
-            tx.delete(_RULES + name)
+            tx.delete(_RULES_PREFIX + name)
             self._record_change(tx, name)
         await tx.commit()
 
@@ -180,12 +182,12 @@ class QuotaStore:
         await tx.commit()
 
     def _record_change(self, tx: Transaction, name: str) -> None:
-        packed = tx.get(_CHANGES)
+        packed = tx.get(_CHANGES_KEY)
         if packed is None and not tx.is_format_readable(_CHANGES_FORMAT):
             return
-        before = QuotaChanges() if packed is None else _decode_changes(packed)
-        after = QuotaChanges(count=before.count + 1, names=(*before.names, name)[-_NAMES_MAX:])
-        tx.put(_CHANGES, msgspec.msgpack.encode(after))
+        old_changes = QuotaChanges() if packed is None else _decode_changes(packed)
+        new_changes = QuotaChanges(count=old_changes.count + 1, names=(*old_changes.names, name)[-_CHANGED_NAMES_MAX:])
+        tx.put(_CHANGES_KEY, msgspec.msgpack.encode(new_changes))
 
     def check(self, request: Request, route: QuotaRoute | None = None) -> None:
         """Count the request against the quota that governs it. Raises TooManyRequests."""

@@ -150,7 +150,7 @@ class Core:
     def _create_cluster_and_dispatcher(
         self, create_backend: Callable[["Core", GatewayHooks], ClusterBackend]
     ) -> RequestDispatcher:
-        """Build the request path. The cluster is created on the way, because its gateway is one of the stages."""
+        """Build the request path. This also creates the cluster, because its gateway is one of the stages."""
 
         def create_gateway(hooks: GatewayHooks) -> Gateway | None:
             self.cluster = create_backend(self, hooks)
@@ -233,8 +233,10 @@ class Core:
         self.background.start("site lag", self.replication.track_lag)
         self.audit_manager.start_delivery()
         self.background.start("watch", partial(self.components.watchers.run, self._get_watch_state))
-        start = partial(start_recording, self.components.node.event_log, self.cluster.gateway)
-        self.background.start("events", partial(self.components.event_feed.run, self._get_watch_state, start))
+        start_event_recording = partial(start_recording, self.components.node.event_log, self.cluster.gateway)
+        self.background.start(
+            "events", partial(self.components.event_feed.run, self._get_watch_state, start_event_recording)
+        )
         self.background.start("usage", self.usage.run_flushes)
         for name, loop in self.host.unsealed_loops.items():
             self.background.start(name, loop)
@@ -406,7 +408,7 @@ class Core:
         return self.activity.is_tracking
 
     async def require_active(self) -> None:
-        """Raise NotActive unless this node is confirmed to be the active node now, and not merely believes so."""
+        """Raise NotActive unless this node is active and, in a cluster, has confirmed that with a read index."""
         if self.is_active and self.cluster.gateway is not None:
             await self.cluster.gateway.obtain_read_index()
         if not self.is_active:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 FIRST_SCAN_DELAY_SECONDS: Final = 2.0
 """A scan imports the engine of every mount, which must not delay the first requests after startup."""
 
-_DUE_DIGITS: Final = 16
+_DUE_TIME_HEX_DIGITS: Final = 16
 
 _log = structlog.get_logger("telemetry")
 
@@ -88,14 +88,19 @@ class UsageCollector:
     async def run(self) -> None:
         """Close intervals and schedule usage scans until canceled."""
         period = self._metrics.settings.usage_seconds
-        due = 0.0
+        next_scan_at = 0.0
         await asyncio.sleep(FIRST_SCAN_DELAY_SECONDS)
         async with asyncio.TaskGroup() as group:
             scan_task: asyncio.Task[None] | None = None
             while True:
                 is_idle = scan_task is None or scan_task.done()
-                if period and is_idle and time.monotonic() >= due and not self._core.components.barrier.is_sealed:
-                    due = time.monotonic() + period
+                if (
+                    period
+                    and is_idle
+                    and time.monotonic() >= next_scan_at
+                    and not self._core.components.barrier.is_sealed
+                ):
+                    next_scan_at = time.monotonic() + period
                     scan_task = group.create_task(self.count())
                 await asyncio.sleep(INTERVAL_SECONDS)
                 self._metrics.tick()
@@ -143,21 +148,23 @@ class LeaseExpiryHistogram:
 
     def __init__(self, now: Callable[[], float], bucket_seconds: float, buckets: int) -> None:
         """Use `buckets` buckets of `bucket_seconds` each. Leases that expire later are not counted."""
-        self._bucket = max(bucket_seconds, 1.0)
-        self._first = int(now() // self._bucket)
-        self._buckets = buckets
+        self._bucket_seconds = max(bucket_seconds, 1.0)
+        self._first_bucket = int(now() // self._bucket_seconds)
+        self._bucket_count = buckets
         self._counts: Tally[int] = Tally()
 
     def add(self, due_keys: Iterable[str]) -> None:
         """Count keys of the expiry index, each of which starts with Unix milliseconds as 16 hexadecimal digits."""
         for key in due_keys:
-            number = max(int(int(key[:_DUE_DIGITS], 16) / 1000 // self._bucket), self._first)
-            if number < self._first + self._buckets:
-                self._counts[number] += 1
+            bucket_index = max(
+                int(int(key[:_DUE_TIME_HEX_DIGITS], 16) / 1000 // self._bucket_seconds), self._first_bucket
+            )
+            if bucket_index < self._first_bucket + self._bucket_count:
+                self._counts[bucket_index] += 1
 
     def readings(self) -> Iterator[MetricReading]:
         """Yield one reading per non-empty bucket."""
-        for number, count in sorted(self._counts.items()):
-            bucket_end = datetime.fromtimestamp((number + 1) * self._bucket, UTC)
+        for bucket_index, count in sorted(self._counts.items()):
+            bucket_end = datetime.fromtimestamp((bucket_index + 1) * self._bucket_seconds, UTC)
             label = bucket_end.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
             yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))

@@ -1,6 +1,6 @@
 """Inline authentication: a request carries a login in its headers, and runs with the token of that login.
 
-Both pass the pipeline as ordinary requests, one after the other. The token is not stored: only this process knows it,
+Both pass the pipeline as ordinary requests, one after the other. The token is not stored: only this process accepts it,
 and only until the request has been handled.
 """
 
@@ -17,7 +17,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.crypto.entropy import random_uuid
 
-_FORMAT: Final = 4
+_REQUIRED_FORMAT: Final = 4
 """An older active node would ignore the headers, and handle the request with another token or with none."""
 
 _MFA_HEADER: Final = "X-Vault-MFA"
@@ -56,10 +56,10 @@ class InlineAuthenticator:
 
     def require_forwardable(self, request: Request) -> None:
         """Raise BadRequest for a request with inline authentication if the active node may not support it."""
-        if PATH_HEADER in request.headers and not self._namespaces.node.barrier.is_format_readable(_FORMAT):
+        if PATH_HEADER in request.headers and not self._namespaces.node.barrier.is_format_readable(_REQUIRED_FORMAT):
             raise BadRequest(
-                f"forwarding a request with inline authentication needs storage format {_FORMAT}, which not all nodes"
-                " of this cluster support yet: upgrade them first, or log in"
+                f"forwarding a request with inline authentication needs storage format {_REQUIRED_FORMAT}, which not"
+                " all nodes of this cluster support yet: upgrade them first, or log in"
             )
 
     def is_replayable(self, request: Request) -> bool:
@@ -72,7 +72,7 @@ class InlineAuthenticator:
         if route is None or declaration is None or not _may_be_login(route, declaration):
             raise BadRequest(f"{inline_auth.PATH_HEADER} must be the login path of an auth method")
         is_forwarded_anyway = request.declaration is not None and request.declaration.where is Where.ACTIVE
-        # Only the active node counts failures for the lockout, and a user must not get two pushes for one request.
+        # Only the active node counts lockout failures, and a user must not get two MFA pushes for one request.
         if not route.type.has_stateless_login or _MFA_HEADER in login.headers or is_forwarded_anyway:
             await self._namespaces.node.require_active()
         response = await self._boundary.handle(login)

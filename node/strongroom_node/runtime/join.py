@@ -47,7 +47,7 @@ class ClusterJoiner:
         self._store = store
         self._seal_manager = seal_manager
         self._is_removed = is_removed
-        self._background = LoopSupervisor()
+        self._retry_tasks = LoopSupervisor()
         self._log_limiter = LogLimiter(time.monotonic)
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, retries: bool) -> bool:
@@ -90,11 +90,11 @@ class ClusterJoiner:
         """Retry joining in the background until this node is a member."""
         client = self._create_client(targets, non_voter=non_voter)
         self._seal_manager.is_joining = True
-        self._background.start("joining", lambda: self._retry_join(client))
+        self._retry_tasks.start("joining", lambda: self._retry_join(client))
 
     async def stop(self) -> None:
         """Stop retrying."""
-        await self._background.stop()
+        await self._retry_tasks.stop()
 
     def _create_client(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> JoinClient:
         settings = self._store.settings

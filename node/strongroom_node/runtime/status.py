@@ -43,14 +43,14 @@ def build_health_status(
     """Return the body of `sys/health`."""
     info = get_node_info(components)
     is_sealed = components.barrier.is_sealed
-    replication = "unknown" if is_sealed else "disabled"
+    replication_mode = "unknown" if is_sealed else "disabled"
     state: dict[str, Any] = {
         "initialized": is_initialized,
         "sealed": is_sealed,
         "standby": not is_active,
         "performance_standby": False,
-        "replication_performance_mode": replication,
-        "replication_dr_mode": replication,
+        "replication_performance_mode": replication_mode,
+        "replication_dr_mode": replication_mode,
         "server_time_utc": int(components.now()),
         "version": PRODUCT_VERSION,
         "enterprise": False,
@@ -65,10 +65,10 @@ def build_health_status(
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:
         state["reads_failing"] = True
-    if lagging := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
-        state["lagging_audit_devices"] = lagging
-    if not is_sealed and (missing := len(audit_manager.declared.list_missing())):
-        state["missing_audit_devices"] = missing
+    if lagging_count := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
+        state["lagging_audit_devices"] = lagging_count
+    if not is_sealed and (missing_count := len(audit_manager.declared.list_missing())):
+        state["missing_audit_devices"] = missing_count
     if info.cluster_name:
         state |= {"cluster_name": info.cluster_name, "cluster_id": info.cluster_id}
     return state

@@ -61,7 +61,7 @@ class UsageService:
         self._core, self._open_usage = core, open_usage
         self._process = process = core.components.usage.process
         self._view = core.store.barrier.view("core/")
-        self._pending: dict[str, CounterTable] = {}
+        self._pending_tables: dict[str, CounterTable] = {}
         self._pending_size = 0
         self._flush_lock = asyncio.Lock()
         self._flush_requested = asyncio.Event()
@@ -84,13 +84,13 @@ class UsageService:
     async def flush(self) -> bool:
         """Deliver all counters, and return whether that succeeded. Those that were rejected wait for the next flush."""
         async with self._flush_lock:
-            drained = self._process.drain()
-            while batch := list(islice(drained, CHUNK_COUNTERS_MAX)):
+            drained_counters = self._process.drain()
+            while batch := list(islice(drained_counters, CHUNK_COUNTERS_MAX)):
                 for namespace_id, counter in batch:
                     self._add_pending(namespace_id, (counter,))
                 await asyncio.sleep(0)
             try:
-                for namespace_id in list(self._pending):
+                for namespace_id in list(self._pending_tables):
                     await self._deliver_namespace(namespace_id)
             except (RequestError, StorageError) as error:
                 _log.debug("usage counters were not stored", error=type(error).__name__)
@@ -118,17 +118,17 @@ class UsageService:
         return ForwardedResponse({KIND: FLUSH_KIND} if is_flushed else {}, b"")
 
     def _add_pending(self, namespace_id: str, counters: Iterable[Counter]) -> None:
-        table = self._pending.get(namespace_id)
+        table = self._pending_tables.get(namespace_id)
         if table is None:
-            table = self._pending[namespace_id] = CounterTable(0)
+            table = self._pending_tables[namespace_id] = CounterTable(0)
         size = len(table.totals)
         table.size_max = size + max(0, COUNTERS_MAX * 2 - self._pending_size)  # all namespaces share one limit
         table.add(counters)
         self._pending_size += len(table.totals) - size
 
     async def _deliver_namespace(self, namespace_id: str) -> None:
-        """Deliver one chunk after the other. A chunk whose outcome is unknown is dropped, never counted twice."""
-        table = self._pending.pop(namespace_id)
+        """Deliver the chunks sequentially. A chunk whose outcome is unknown is dropped, never counted twice."""
+        table = self._pending_tables.pop(namespace_id)
         self._pending_size -= len(table.totals)
         chunks = table.iter_chunks()
         try:
@@ -202,9 +202,8 @@ class UsageService:
         """Maintain the namespaces that received counters, until canceled."""
         if not self._process.is_enabled:
             with self._view.transaction() as tx:
-                if (
-                    tx.get(_START_TIME_KEY) is not None
-                ):  # after this gap, no secret may be reported as unread since then
+                # Reads are not counted now, so no secret may later be reported as unread since the old start time.
+                if tx.get(_START_TIME_KEY) is not None:
                     tx.delete(_START_TIME_KEY)
             await tx.commit()
             return

@@ -103,9 +103,9 @@ def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> Tok
 
 
 def decode_frame(text: str) -> bytes:
-    """Decode a batch token's base64url, or return nothing if the encoding is invalid or not canonical.
+    """Decode a batch token's base64url, or return empty bytes if the encoding is invalid or not canonical.
 
-    A batch token has no accessor. Each further spelling would be another token to the audit log and to limits.
+    A batch token has no accessor. The audit log and limits would treat each other encoding as a different token.
     """
     try:
         frame = decode_base64url(text)

@@ -69,24 +69,24 @@ class TokenDraft(msgspec.Struct, frozen=True):
 
 def parse_token_request(request: Request) -> TokenRequest:
     """Parse a token creation request. Raise BadRequest for invalid values."""
-    provided = request.fields
-    uses = provided.get("num_uses", 0)
-    if uses < 0:
+    fields = request.fields
+    num_uses = fields.get("num_uses", 0)
+    if num_uses < 0:
         raise BadRequest("number of uses cannot be negative")
     return TokenRequest(
-        id=provided.get("id", ""),
-        policies=tuple(provided.get("policies", ())),
-        meta=provided.get("meta", {}),
-        display_name=provided.get("display_name", ""),
-        type=provided.get("type", ""),
-        ttl=_parse_duration_field(request, "ttl") if provided.get("ttl") else _parse_duration_field(request, "lease"),
+        id=fields.get("id", ""),
+        policies=tuple(fields.get("policies", ())),
+        meta=fields.get("meta", {}),
+        display_name=fields.get("display_name", ""),
+        type=fields.get("type", ""),
+        ttl=_parse_duration_field(request, "ttl") if fields.get("ttl") else _parse_duration_field(request, "lease"),
         explicit_max_ttl=_parse_duration_field(request, "explicit_max_ttl"),
         period=_parse_duration_field(request, "period"),
-        num_uses=uses,
-        renewable=provided.get("renewable", True),
-        no_parent=provided.get("no_parent", False),
-        no_default_policy=provided.get("no_default_policy", False),
-        entity_alias=provided.get("entity_alias", ""),
+        num_uses=num_uses,
+        renewable=fields.get("renewable", True),
+        no_parent=fields.get("no_parent", False),
+        no_default_policy=fields.get("no_default_policy", False),
+        entity_alias=fields.get("entity_alias", ""),
     )
 
 
@@ -103,7 +103,7 @@ def require_parent(parent: TokenEntry | None) -> TokenEntry:
 
 
 def restrict_to_namespace(token_request: TokenRequest, parent: TokenEntry, home: str, *, is_sudo: bool) -> TokenEntry:
-    """Return the parent as far as a token of the namespace `home` may inherit from it. Raises BadRequest.
+    """Return the parent, reduced to what a token of the namespace `home` may inherit. Raises BadRequest.
 
     An ancestor's token passes on neither its policy names, which mean something else here, nor its entity.
     """
@@ -163,20 +163,20 @@ def draft_token(
 
 
 def _apply_lifetime(
-    entry: TokenEntry, requested: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
+    entry: TokenEntry, token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
 ) -> TokenDraft:
-    explicit_max, period, warnings = _apply_role_limits(requested, role)
-    ttl, is_root = requested.ttl, ROOT in entry.policies
+    explicit_max, period, warnings = _apply_role_limits(token_request, role)
+    ttl, is_root = token_request.ttl, ROOT in entry.policies
     expire_time = 0.0
     if period > 0 or ttl > 0 or not is_root:
-        granted = compute_ttl(
+        granted_ttl = compute_ttl(
             RequestedTTL(ttl=ttl, period=period, explicit_max_ttl=explicit_max),
             context.limits,
             context.now,
             context.now,
         )
-        ttl, expire_time = granted.ttl, granted.expire_time
-        warnings += granted.warnings
+        ttl, expire_time = granted_ttl.ttl, granted_ttl.expire_time
+        warnings += granted_ttl.warnings
     elif explicit_max > 0:
         ttl, expire_time = explicit_max, context.now + explicit_max
     if ttl:
@@ -187,27 +187,27 @@ def _apply_lifetime(
     return TokenDraft(replace(entry, renewable=False, bound_cidrs=()), warnings)
 
 
-def _apply_role_limits(requested: TokenRequest, role: TokenRole | None) -> tuple[float, float, list[str]]:
+def _apply_role_limits(token_request: TokenRequest, role: TokenRole | None) -> tuple[float, float, list[str]]:
     """Return the explicit max TTL and period as limited by the role, with warnings if request and role both set one."""
     if role is None:
-        return requested.explicit_max_ttl, requested.period, []
+        return token_request.explicit_max_ttl, token_request.period, []
     warnings = []
-    explicit_max = min_positive(requested.explicit_max_ttl, role.token_explicit_max_ttl)
-    if requested.explicit_max_ttl and role.token_explicit_max_ttl:
+    explicit_max = min_positive(token_request.explicit_max_ttl, role.token_explicit_max_ttl)
+    if token_request.explicit_max_ttl and role.token_explicit_max_ttl:
         warnings.append(
             "Explicit max TTL specified both during creation call and in role; "
             f"using the lesser value of {int(explicit_max)} seconds"
         )
-    period = min_positive(requested.period, role.token_period)
-    if requested.period and role.token_period:
+    period = min_positive(token_request.period, role.token_period)
+    if token_request.period and role.token_period:
         warnings.append(
             f"Period specified both during creation call and in role; using the lesser value of {int(period)} seconds"
         )
     return explicit_max, period, warnings
 
 
-def _resolve_token_type(requested: TokenRequest, role: TokenRole | None) -> str:
-    token_type = requested.type
+def _resolve_token_type(token_request: TokenRequest, role: TokenRole | None) -> str:
+    token_type = token_request.type
     if role is not None:
         if role.token_type in {"service", "batch"}:
             token_type = role.token_type
@@ -218,9 +218,9 @@ def _resolve_token_type(requested: TokenRequest, role: TokenRole | None) -> str:
     if token_type != "batch":
         return "service"
     for name, value in (
-        ("explicit_max_ttl", requested.explicit_max_ttl),
-        ("num_uses", requested.num_uses),
-        ("period", requested.period),
+        ("explicit_max_ttl", token_request.explicit_max_ttl),
+        ("num_uses", token_request.num_uses),
+        ("period", token_request.period),
     ):
         if value:
             raise BadRequest(f'batch tokens cannot have "{name}" set')
@@ -244,46 +244,48 @@ def _validate_custom_id(token: str, *, is_sudo: bool) -> None:
 
 
 def _resolve_policies(
-    requested: TokenRequest, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool
+    token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, *, is_sudo: bool
 ) -> tuple[str, ...]:
     if role is not None and role.restricts_policies:
-        policies = _resolve_role_policies(requested, parent, role)
-    elif not requested.policies:
+        policies = _resolve_role_policies(token_request, parent, role)
+    elif not token_request.policies:
         policies = sanitize_policies(parent.policies, add_default=False)
     elif is_sudo:
-        policies = sanitize_policies(requested.policies, add_default=not requested.no_default_policy)
+        policies = sanitize_policies(token_request.policies, add_default=not token_request.no_default_policy)
     else:
         # `default` grants nothing sensitive, but a child inherits it only from a parent that has it.
         parent_policies = sanitize_policies(parent.policies, add_default=False)
-        if not set(sanitize_policies(requested.policies, add_default=False)) <= set(parent_policies):
+        if not set(sanitize_policies(token_request.policies, add_default=False)) <= set(parent_policies):
             raise BadRequest("child policies must be subset of parent")
         policies = sanitize_policies(
-            requested.policies, add_default=DEFAULT in parent_policies and not requested.no_default_policy
+            token_request.policies, add_default=DEFAULT in parent_policies and not token_request.no_default_policy
         )
-    is_default_requested = DEFAULT in sanitize_policies(requested.policies, add_default=False)
-    if requested.no_default_policy or (role is not None and role.token_no_default_policy and not is_default_requested):
+    is_default_requested = DEFAULT in sanitize_policies(token_request.policies, add_default=False)
+    if token_request.no_default_policy or (
+        role is not None and role.token_no_default_policy and not is_default_requested
+    ):
         policies = tuple(name for name in policies if name != DEFAULT)
     return policies
 
 
-def _resolve_role_policies(requested: TokenRequest, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
+def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role: TokenRole) -> tuple[str, ...]:
     add_default = (
-        not requested.no_default_policy
+        not token_request.no_default_policy
         and not role.token_no_default_policy
         and DEFAULT not in role.disallowed_policies
         and not matches_any(DEFAULT, role.disallowed_policies_glob)
     )
-    policies = sanitize_policies(requested.policies, add_default=add_default) if requested.policies else ()
+    policies = sanitize_policies(token_request.policies, add_default=add_default) if token_request.policies else ()
     if role.allowed_policies or role.allowed_policies_glob:
-        allowed = sanitize_policies(role.allowed_policies, add_default=add_default)
+        allowed_policies = sanitize_policies(role.allowed_policies, add_default=add_default)
         globs = deduplicate_names(role.allowed_policies_glob)
         for name in policies:
-            if name not in allowed and not matches_any(name, globs):
+            if name not in allowed_policies and not matches_any(name, globs):
                 raise BadRequest(
                     f"token policies ({_format_quoted_list(policies)}) must be subset of the role's allowed policies "
-                    f"({_format_quoted_list(allowed)}) or glob policies ({_format_quoted_list(globs)})"
+                    f"({_format_quoted_list(allowed_policies)}) or glob policies ({_format_quoted_list(globs)})"
                 )
-        policies = policies or allowed
+        policies = policies or allowed_policies
     else:
         policies = policies or sanitize_policies(parent.policies, add_default=add_default)
     for name in policies:
@@ -305,10 +307,10 @@ def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, token_typ
         raise BadRequest("batch tokens cannot be root tokens")
 
 
-def _is_orphan(requested: TokenRequest, role: TokenRole | None, context: CreationContext) -> bool:
+def _is_orphan(token_request: TokenRequest, role: TokenRole | None, context: CreationContext) -> bool:
     if role is not None:
         return role.orphan
-    if requested.no_parent:
+    if token_request.no_parent:
         if not context.is_sudo:
             raise BadRequest("root or sudo privileges required to create orphan token")
         return True
@@ -322,8 +324,8 @@ def _resolve_bound_cidrs(parent: TokenEntry, role: TokenRole | None, *, is_orpha
     return () if is_orphan else parent.bound_cidrs
 
 
-def _resolve_num_uses(requested: TokenRequest, role: TokenRole | None) -> int:
-    return requested.num_uses if role is None else int(min_positive(requested.num_uses, role.token_num_uses))
+def _resolve_num_uses(token_request: TokenRequest, role: TokenRole | None) -> int:
+    return token_request.num_uses if role is None else int(min_positive(token_request.num_uses, role.token_num_uses))
 
 
 def _sanitize_display_name(name: str) -> str:

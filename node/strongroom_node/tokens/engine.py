@@ -57,24 +57,24 @@ async def _create_token(
 ) -> Response:
     support = engine.support
     parent = creation.require_parent(request.auth)
-    requested = creation.parse_token_request(request)
+    token_request = creation.parse_token_request(request)
     if home := engine.store.namespace.token_home:
-        parent = creation.restrict_to_namespace(requested, parent, home, is_sudo=support.is_sudo(request))
-    alias = creation.require_alias(requested, role)
+        parent = creation.restrict_to_namespace(token_request, parent, home, is_sudo=support.is_sudo(request))
+    alias = creation.require_alias(token_request, role)
     context = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
-        is_sudo=requested.needs_sudo and support.is_sudo(request),
+        is_sudo=token_request.needs_sudo and support.is_sudo(request),
         limits=support.get_mount_ttl_limits(request.path),
         now=engine.store.now(),
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
-    draft = creation.draft_token(requested, parent, role, context)
-    await support.require_conditions_kept(request, draft.entry)
-    token, entry = await engine.store.create(draft.entry, token=requested.id)
+    draft = creation.draft_token(token_request, parent, role, context)
+    await support.require_conditions_inherited(request, draft.entry)
+    token, entry = await engine.store.create(draft.entry, token=token_request.id)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
-    missing = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
-    return Response(auth=auth, warnings=[*draft.warnings, *missing])
+    policy_warnings = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
+    return Response(auth=auth, warnings=[*draft.warnings, *policy_warnings])
 
 
 # --- looking up
@@ -125,8 +125,8 @@ def _require_accessor(request: Request) -> str:
 
 async def list_accessors(engine: TokenEngine, request: Request) -> Response | None:
     """List all accessors, or one page of them. A page starts after the last accessor of the previous page."""
-    last, limit = request.page
-    after = engine.store.get_accessor_cursor(last)
+    last_accessor, limit = request.page
+    after = engine.store.get_accessor_cursor(last_accessor)
     accessors: list[str] = []
     while limit < 0 or len(accessors) < limit:
         page_size = ACCESSORS_PAGE_SIZE if limit < 0 else min(limit - len(accessors), ACCESSORS_PAGE_SIZE)
@@ -167,23 +167,23 @@ async def renew_accessor(engine: TokenEngine, request: Request) -> Response:
 async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry, token: str) -> Response:
     require_renewable(entry)
     increment = max(0.0, request.get("increment", 0.0))
-    requested_ttl = await _resolve_renewal_ttls(engine, request, entry)
+    current_ttls = await _resolve_renewal_ttls(engine, request, entry)
     limits = engine.support.get_mount_ttl_limits(entry.path)
 
-    def decide(stored: TokenEntry) -> GrantedTTL:
-        requested = msgspec.structs.replace(
-            requested_ttl,
+    def compute_renewal_ttl(stored_entry: TokenEntry) -> GrantedTTL:
+        requested_ttl = msgspec.structs.replace(
+            current_ttls,
             increment=increment,
-            max_ttl=min_positive(stored.max_ttl, requested_ttl.max_ttl),
-            explicit_max_ttl=min_positive(stored.explicit_max_ttl, requested_ttl.explicit_max_ttl),
+            max_ttl=min_positive(stored_entry.max_ttl, current_ttls.max_ttl),
+            explicit_max_ttl=min_positive(stored_entry.explicit_max_ttl, current_ttls.explicit_max_ttl),
         )
-        return compute_ttl(requested, limits, stored.creation_time, engine.store.now())
+        return compute_ttl(requested_ttl, limits, stored_entry.creation_time, engine.store.now())
 
-    renewed, granted = await engine.store.renew(entry, decide)
+    renewed_entry, granted_ttl = await engine.store.renew(entry, compute_renewal_ttl)
     identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
-    auth = responses.build_auth(renewed, token, identity_policies)
-    auth.lease_duration = int(granted.ttl)
-    return Response(auth=auth, warnings=granted.warnings)
+    auth = responses.build_auth(renewed_entry, token, identity_policies)
+    auth.lease_duration = int(granted_ttl.ttl)
+    return Response(auth=auth, warnings=granted_ttl.warnings)
 
 
 async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: TokenEntry) -> RequestedTTL:
@@ -261,8 +261,8 @@ def _require_revocable(entry: TokenEntry) -> None:
 
 async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Start a background cleanup of dangling token data."""
-    started = engine.support.start_tidy("tokens")
-    return Response(warnings=[TIDY_STARTED if started else TIDY_RUNNING], status=202)
+    has_started = engine.support.start_tidy("tokens")
+    return Response(warnings=[TIDY_STARTED if has_started else TIDY_RUNNING], status=202)
 
 
 async def expire_vault_keys(engine: TokenEngine) -> float:
@@ -274,9 +274,9 @@ async def expire_vault_keys(engine: TokenEngine) -> float:
 # --- declarations
 
 _CREATE: Final[dict[str, Field]] = {
-    "id": Text("The token's own text; needs root or sudo."),
+    "id": Text("Custom token ID; requires root or sudo."),
     "policies": StringList("Policies of the token; defaults to the caller's.", of="/sys/policies/acl", common=True),
-    "meta": KeyValue("Metadata that goes to the audit log."),
+    "meta": KeyValue("Metadata that is written to the audit log."),
     "display_name": Text("A name for the token.", common=True),
     "type": Text("service or batch", options=("service", "batch")),
     "ttl": DurationText("Initial TTL of the token.", common=True),
@@ -286,7 +286,7 @@ _CREATE: Final[dict[str, Field]] = {
     "num_uses": Int("Maximum number of uses; 0 means unlimited."),
     "renewable": Bool("Whether the token may be renewed.", default=True),
     "no_parent": Bool("Create an orphan token; requires root or sudo."),
-    "no_default_policy": Bool("Go without the default policy."),
+    "no_default_policy": Bool("Omit the default policy."),
     "entity_alias": Text("The entity alias the token acts for; needs a role that allows it."),
 }
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The token.", secret=True)}
@@ -381,10 +381,15 @@ PATHS: Final = (
         update=revoke_orphan,
         namespace_from=NamespaceFrom.TOKEN,
         frees_storage=True,
-        help="Revoke a token, sparing its children.",
+        help="Revoke a token and orphan its children.",
         title="Revoke a token, but not its children",
     ),
-    Path("tidy", update=tidy_tokens, help="Clean up after errors of the past.", title="Tidy the token store"),
+    Path(
+        "tidy",
+        update=tidy_tokens,
+        help="Delete dangling accessors, index entries and cubbyholes.",
+        title="Tidy the token store",
+    ),
     *ROLE_PATHS,
 )
 

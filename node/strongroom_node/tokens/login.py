@@ -30,11 +30,11 @@ def draft_login_token(
     params = login.token
     policies = sanitize_policies(params.policies, add_default=not params.no_default_policy)
     _require_assignable(sanitize_policies([*policies, *identity_policies], add_default=False))
-    requested = RequestedTTL(
+    requested_ttl = RequestedTTL(
         ttl=params.ttl, period=params.period, max_ttl=params.max_ttl, explicit_max_ttl=params.explicit_max_ttl
     )
-    granted = compute_ttl(requested, context.limits, now, now)
-    token_type, warnings = _resolve_token_type(params, context.token_type), list(granted.warnings)
+    granted_ttl = compute_ttl(requested_ttl, context.limits, now, now)
+    token_type, warnings = _resolve_token_type(params, context.token_type), list(granted_ttl.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,
@@ -42,7 +42,7 @@ def draft_login_token(
         meta=login.metadata,
         display_name=login.display_name,
         creation_time=now,
-        creation_ttl=granted.ttl,
+        creation_ttl=granted_ttl.ttl,
         type="batch",
         entity_id=entity_id,
         bound_cidrs=params.bound_cidrs,

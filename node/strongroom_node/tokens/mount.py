@@ -17,8 +17,8 @@ class TokenSupport(Protocol):
     def is_sudo(self, request: Request) -> bool:
         """Return whether the request's token has the sudo capability on the request's path."""
 
-    async def require_conditions_kept(self, request: Request, draft: TokenEntry) -> None:
-        """Raise BadRequest if a new token could do without approval or MFA what the request's token cannot."""
+    async def require_conditions_inherited(self, request: Request, draft: TokenEntry) -> None:
+        """Raise BadRequest if a new token would bypass an approval or MFA requirement of the request's token."""
 
     def policy_exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""

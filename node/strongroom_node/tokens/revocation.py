@@ -177,30 +177,30 @@ class TokenTree:
 
     async def tidy(self) -> int:
         """Delete accessors, parent index entries and cubbyholes whose token no longer exists. Return the count."""
-        removed = await self._tidy_index("accessor", self._is_accessor_dangling)
-        removed += await self._tidy_index("parent", self._is_parent_link_dangling)
+        removed_count = await self._tidy_index("accessor", self._is_accessor_dangling)
+        removed_count += await self._tidy_index("parent", self._is_parent_link_dangling)
         after = ""
         while names := self._cubbyholes.list_page(after=after, limit=STEPS_MAX):
             for name in names:
                 if self._view.index_of("id/" + name.rstrip("/")) == 0:
-                    removed += await self._remove_cubbyhole(name.rstrip("/"))
+                    removed_count += await self._remove_cubbyhole(name.rstrip("/"))
             await asyncio.sleep(0)
             after = names[-1]
-        return removed
+        return removed_count
 
     async def _tidy_index(self, prefix: str, is_dangling: Callable[[Transaction, str], bool]) -> int:
-        removed, after = 0, ""
+        removed_count, after = 0, ""
         while keys := self._view.walk(prefix, after=after, limit=STEPS_MAX):
             with self._view.transaction() as tx:
                 for key in keys:
                     with suppress(*DECODE_ERRORS):  # an unreadable token still exists
                         if is_dangling(tx, key):
                             tx.delete(f"{prefix}/{key}")
-                            removed += 1
+                            removed_count += 1
             await tx.commit()
             await asyncio.sleep(0)  # yield explicitly, because an empty commit does not
             after = keys[-1]
-        return removed
+        return removed_count
 
     def _is_accessor_dangling(self, tx: Transaction, name: str) -> bool:
         packed = tx.get("accessor/" + name)
@@ -211,10 +211,10 @@ class TokenTree:
         return tx.get("id/" + (parent if "." in child else child)) is None  # a shadow's record is not stored here
 
     async def _remove_cubbyhole(self, key: str) -> int:
-        removed, is_deleted = 0, False
+        removed_count, is_deleted = 0, False
         while not is_deleted:
             with self._view.transaction() as tx:
                 count = 0 if tx.get("id/" + key) is not None else tx.at(self._cubbyholes).delete_tree(key, STEPS_MAX)
             await tx.commit()
-            removed, is_deleted = removed + count, count < STEPS_MAX
-        return removed
+            removed_count, is_deleted = removed_count + count, count < STEPS_MAX
+        return removed_count

@@ -15,10 +15,10 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
     name, warnings = request.fields["role_name"], list[str]()
     if not name.strip():
         raise BadRequest("role name cannot be empty")
-    maximum = engine.support.get_mount_ttl_limits("auth/token/").max
+    max_ttl = engine.support.get_mount_ttl_limits("auth/token/").max
 
-    def apply_changes(before: TokenRole | None, request: Request) -> TokenRole:
-        role, role_warnings = update_role(before or TokenRole(name=name), request, maximum)
+    def apply_changes(old_role: TokenRole | None, request: Request) -> TokenRole:
+        role, role_warnings = update_role(old_role or TokenRole(name=name), request, max_ttl)
         warnings.extend(role_warnings)
         return role
 

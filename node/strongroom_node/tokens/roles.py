@@ -14,9 +14,9 @@ from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies
 
-_SUFFIX: Final = re.compile(r"\w[\w.-]+\w")
+_PATH_SUFFIX_PATTERN: Final = re.compile(r"\w[\w.-]+\w")
 _SUFFIX_DESCRIPTION: Final = r"\w[\w-.]+\w"
-_TYPES: Final = ("service", "batch", "default-service", "default-batch")
+_TOKEN_TYPES: Final = ("service", "batch", "default-service", "default-batch")
 
 
 class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -87,7 +87,7 @@ FIELDS: Final[dict[str, Field]] = {
     "token_explicit_max_ttl": Duration("Maximum lifetime of tokens, counted from their creation."),
     "token_num_uses": Int("Maximum number of uses of a token; 0 means unlimited."),
     "token_bound_cidrs": StringList("Networks from which tokens may be used."),
-    "token_no_default_policy": Bool("Whether tokens go without the default policy."),
+    "token_no_default_policy": Bool("Whether the default policy is omitted from tokens."),
     "period": Duration("Use token_period.", deprecated=True),
     "explicit_max_ttl": Duration("Use token_explicit_max_ttl.", deprecated=True),
     "bound_cidrs": StringList("Use token_bound_cidrs.", deprecated=True),
@@ -97,15 +97,15 @@ FIELDS: Final[dict[str, Field]] = {
 def update_role(role: TokenRole, request: Request, system_max: float) -> tuple[TokenRole, list[str]]:
     """Return the role updated with the request's fields, and warnings. Raise BadRequest if the result is invalid."""
     changes, warnings = _parse_changes(request)
-    changed = replace(role, **changes)
-    validate_role(changed)
-    if changed.token_explicit_max_ttl > system_max:
+    updated_role = replace(role, **changes)
+    validate_role(updated_role)
+    if updated_role.token_explicit_max_ttl > system_max:
         warnings.append(
-            f"Given explicit max TTL of {int(changed.token_explicit_max_ttl)} is greater than system/mount allowed "
-            f"value of {int(system_max)} seconds; until this is fixed attempting to create tokens against this role "
-            "will result in an error"
+            f"Given explicit max TTL of {int(updated_role.token_explicit_max_ttl)} is greater than system/mount "
+            f"allowed value of {int(system_max)} seconds; until this is fixed attempting to create tokens against "
+            "this role will result in an error"
         )
-    return changed, warnings
+    return updated_role, warnings
 
 
 def _parse_changes(request: Request) -> tuple[dict[str, Any], list[str]]:
@@ -182,7 +182,7 @@ def _parse_field_value(name: str, value: Any) -> Any:
 
 
 def _validate_path_suffix(suffix: str) -> str:
-    if suffix and not _SUFFIX.fullmatch(suffix):
+    if suffix and not _PATH_SUFFIX_PATTERN.fullmatch(suffix):
         raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_DESCRIPTION}")
     return suffix
 
@@ -190,7 +190,7 @@ def _validate_path_suffix(suffix: str) -> str:
 def _parse_token_type(name: str) -> str:
     if name in {"", "default"}:
         return "default-service"
-    if name not in _TYPES:
+    if name not in _TOKEN_TYPES:
         raise BadRequest(f"invalid 'token_type' value \"{name}\"")
     return name
 

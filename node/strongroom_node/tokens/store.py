@@ -37,7 +37,7 @@ from strongroom_storage.view import StorageView
 LAST_USE_SECONDS_MAX: Final = 300.0
 """A token whose last use was interrupted by a crash is revoked after this time; no request runs longer."""
 
-EXPIRED_MAX: Final = 256
+OMITTED_EXPIRED_TOKENS_MAX: Final = 256
 """Maximum number of expired tokens omitted from an accessor list. More exist only while revocation is delayed."""
 
 
@@ -133,9 +133,11 @@ class TokenStore:
         if not accessor or len(accessor) > ids.TOKEN_CHARACTERS_MAX or not (self._salt or self._reload_salt()):
             return None
         for _ in range(2):
-            indexed = self._view.get_checked("accessor/" + ids.hash_accessor(self._salt, accessor), decode_accessor)
-            if indexed is not None:
-                return self.lookup_key(indexed.key)
+            accessor_entry = self._view.get_checked(
+                "accessor/" + ids.hash_accessor(self._salt, accessor), decode_accessor
+            )
+            if accessor_entry is not None:
+                return self.lookup_key(accessor_entry.key)
             if not self._reload_salt():
                 break
         return None
@@ -151,7 +153,7 @@ class TokenStore:
         Expired tokens that are still stored are found at the start of the expiration index instead.
         """
         now = self.now()
-        expired = {due.token for due in self._index.list_due(EXPIRED_MAX, now) if due.at <= now}
+        expired_keys = {due.token for due in self._index.list_due(OMITTED_EXPIRED_TOKENS_MAX, now) if due.at <= now}
         names = self._view.list_page("accessor", after=after, limit=limit)
         accessors = []
         for name in names:
@@ -159,7 +161,7 @@ class TokenStore:
             if packed is None:
                 continue
             entry = decode_accessor(packed)
-            if entry.key not in expired:
+            if entry.key not in expired_keys:
                 accessors.append(entry.accessor)
         return accessors, names[-1] if len(names) == limit else ""
 
@@ -232,9 +234,9 @@ class TokenStore:
     def _reload_salt(self) -> bool:
         """Reload the salt. Return True if it has changed, as on first use or after a snapshot restore."""
         salt = self._view.get_checked("salt", bytes) or b""
-        changed = salt != self._salt
+        has_changed = salt != self._salt
         self._salt = salt
-        return changed and bool(salt)
+        return has_changed and bool(salt)
 
     # --- creating
 
@@ -243,9 +245,9 @@ class TokenStore:
         if draft.type == "batch":
             return self._create_batch(draft)
         with self._view.transaction() as tx:
-            created = self.create_in(tx, draft, token=token, has_lease=has_lease)
+            token_and_entry = self.create_in(tx, draft, token=token, has_lease=has_lease)
         await tx.commit()
-        return created
+        return token_and_entry
 
     def create_in(
         self, tx: Transaction, draft: TokenEntry, *, token: str = "", has_lease: bool = True
@@ -288,7 +290,7 @@ class TokenStore:
         self._put_records(tx.at(self._view), entry)
 
     def link_owner(self, tx: Transaction, key: str) -> None:
-        """Let a stored token of this namespace or an ancestor own something here, even if it has just expired."""
+        """Let a stored token of this namespace or an ancestor own child tokens or leases here, even if expired."""
         if self._claim_owner(tx.at(self._view), key) is None:
             raise PermissionDenied
 
@@ -358,10 +360,10 @@ class TokenStore:
             return entry
         with self._view.transaction() as tx:
             packed = tx.get("id/" + entry.key)
-            stored = None if packed is None else decode_entry(packed)
-            if stored is None or not is_alive(stored, self.now()):
+            stored_entry = None if packed is None else decode_entry(packed)
+            if stored_entry is None or not is_alive(stored_entry, self.now()):
                 raise PermissionDenied
-            updated_entry = replace(stored, num_uses=stored.num_uses - 1 or LAST_USE)
+            updated_entry = replace(stored_entry, num_uses=stored_entry.num_uses - 1 or LAST_USE)
             if updated_entry.num_uses == LAST_USE:
                 updated_entry = self._schedule_last_use_revocation(tx, updated_entry)
             tx.put("id/" + entry.key, encode_entry(updated_entry))
@@ -397,29 +399,29 @@ class TokenStore:
     # --- renewing
 
     async def renew(
-        self, entry: TokenEntry, decide: Callable[[TokenEntry], GrantedTTL]
+        self, entry: TokenEntry, compute_renewal_ttl: Callable[[TokenEntry], GrantedTTL]
     ) -> tuple[TokenEntry, GrantedTTL]:
-        """Set a token's new expiry. `decide` receives the current entry and may raise to deny the renewal.
+        """Set a token's new expiry. `compute_renewal_ttl` receives the current entry and may raise to deny the renewal.
 
         Raises BadRequest if the token has expired or `require_renewable` rejects it.
         """
         require_renewable(entry)
         with self._view.transaction() as tx:
             packed = tx.get("id/" + entry.key)
-            stored = None if packed is None else decode_entry(packed)
-            if stored is None or not exists(stored, self.now()):
+            stored_entry = None if packed is None else decode_entry(packed)
+            if stored_entry is None or not exists(stored_entry, self.now()):
                 raise BadRequest("lease expired")
-            require_renewable(stored)
-            granted = decide(stored)
+            require_renewable(stored_entry)
+            granted_ttl = compute_renewal_ttl(stored_entry)
             # A token in its last use must not outlive that request, regardless of the renewal.
-            due = stored.due if stored.num_uses == LAST_USE else granted.expire_time
-            renewed = replace(
-                stored, ttl=granted.ttl, expire_time=granted.expire_time, last_renewal=self.now(), due=due
+            due = stored_entry.due if stored_entry.num_uses == LAST_USE else granted_ttl.expire_time
+            renewed_entry = replace(
+                stored_entry, ttl=granted_ttl.ttl, expire_time=granted_ttl.expire_time, last_renewal=self.now(), due=due
             )
-            self._index.set_due(tx, build_due_name(stored), stored.due, due, stored.key)
-            tx.put("id/" + stored.key, encode_entry(renewed))
+            self._index.set_due(tx, build_due_name(stored_entry), stored_entry.due, due, stored_entry.key)
+            tx.put("id/" + stored_entry.key, encode_entry(renewed_entry))
         await tx.commit()
-        return renewed, granted
+        return renewed_entry, granted_ttl
 
     # --- revoking
 

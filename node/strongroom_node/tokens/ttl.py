@@ -63,21 +63,21 @@ def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: f
         lifetime_limit = effective_max_ttl
     if lifetime_limit <= 0:
         return GrantedTTL(ttl, now + ttl, warnings)
-    remaining = math.floor(start) + lifetime_limit - math.floor(now)
-    if remaining <= 0 or start + lifetime_limit <= now:
+    remaining_seconds = math.floor(start) + lifetime_limit - math.floor(now)
+    if remaining_seconds <= 0 or start + lifetime_limit <= now:
         raise BadRequest("past the max TTL, cannot renew")
-    if ttl > remaining:
+    if ttl > remaining_seconds:
         warnings.append(
             f'TTL of "{format_short_duration(ttl)}" exceeded the effective max_ttl of '
-            f'"{format_short_duration(remaining)}"; TTL value is capped accordingly'
+            f'"{format_short_duration(remaining_seconds)}"; TTL value is capped accordingly'
         )
-        ttl = remaining
+        ttl = remaining_seconds
     return GrantedTTL(ttl, min(now + ttl, start + lifetime_limit), warnings)
 
 
 def min_positive(*durations: float) -> float:
     """Return the smallest positive value, or 0 if there is none."""
-    return min((length for length in durations if length > 0), default=0.0)
+    return min((duration for duration in durations if duration > 0), default=0.0)
 
 
 def compute_remaining(expire_time: float, now: float) -> int:

@@ -110,8 +110,8 @@ def extract_stored_token(token: str) -> str:
     if not token.startswith(SERVICE_PREFIX) or len(token) > _SIGNED_CHARACTERS_MAX:
         return token
     try:
-        signed = decode_message(decode_base64url(token[len(SERVICE_PREFIX) :]))
-        return _get_text(decode_message(_list_bytes(signed, 3)[-1]), 1) or token
+        signed_message = decode_message(decode_base64url(token[len(SERVICE_PREFIX) :]))
+        return _get_text(decode_message(_list_bytes(signed_message, 3)[-1]), 1) or token
     except (Base64Invalid, ProtobufInvalid, UnicodeDecodeError, IndexError):
         return token
 
@@ -138,7 +138,7 @@ def decrypt_batch_token(terms: Mapping[int, bytes], token: str) -> VaultBatchTok
 
 
 def _parse_claims(claims: _Message) -> VaultBatchToken | None:
-    if _get_number(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:  # it may be a restriction
+    if _get_number(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:  # could be a restriction
         return None
     namespace_id = _get_text(claims, 16) or ROOT_ID
     creation_time = _get_number(claims, 9)

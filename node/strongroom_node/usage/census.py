@@ -13,7 +13,7 @@ INTERVAL_SECONDS: Final = 6 * HOUR
 """A census scans every lease, which takes minutes for a million of them at a tenth of a core."""
 
 GROUPS_MAX: Final = 1000
-"""Groups in a stored census; the largest ones. With the longest paths, they fit into one record."""
+"""A stored census has only this many of the largest groups. With the longest paths, they fit into one record."""
 
 KINDS: Final = ("tokens", "leases", "secrets", "entities")
 
@@ -41,7 +41,7 @@ class CensusStore:
     """The censuses of the retention period, by time."""
 
     def __init__(self, view: StorageView) -> None:
-        """Read nothing yet."""
+        """Create the store without reading anything."""
         self._view = view
 
     def list_times(self) -> list[int]:

@@ -33,13 +33,13 @@ COUNTERS_MAX: Final = 20_000
 """Counters of one process between two flushes, in all namespaces: about 5 MB, or 20 MB with the longest paths."""
 
 PATH_CHARACTERS_MAX: Final = 700
-"""A storage key has at most 500 bytes, which leaves 200 for the mount path. A longer path names nothing."""
+"""A storage key has at most 500 bytes, which leaves 200 for the mount path. A longer path cannot exist."""
 
 CALLER_BYTES_MAX: Final = 4096
 """Room for over a hundred policy names. It keeps a chunk of different callers within its size limit."""
 
-TOKENS_MAX: Final = 4096
-"""Tokens whose caller is cached."""
+CACHED_TOKENS_MAX: Final = 4096
+"""Maximum number of tokens whose caller is cached."""
 
 _Counts = dict[tuple[str, str, bool | None, PathKind], list[int]]
 """Requests by path, operation, decision and kind of path. A number is in a list, so that one lookup updates it."""
@@ -48,7 +48,7 @@ _EXACT: Final = PathKind.EXACT
 
 
 class Coverage(NamedTuple):
-    """Since when all nodes count (Unix seconds; 0 if they do not yet), and how many nodes failed to flush just now."""
+    """When all nodes started counting (Unix seconds; 0 if not yet), and how many nodes missed the latest flush."""
 
     started_at: int
     missing_nodes: int
@@ -60,7 +60,7 @@ class ProcessCounters:
     def __init__(
         self, now: Callable[[], float], flush_cluster: Callable[[], Awaitable[Coverage]] | None, *, is_enabled: bool
     ) -> None:
-        """Start empty."""
+        """Create empty counters."""
         self.is_enabled = is_enabled
         self._half_full_listeners: list[Callable[[], None]] = []
         self.flush_cluster = flush_cluster
@@ -70,7 +70,7 @@ class ProcessCounters:
         self._now = now
         self._by_caller: dict[tuple[str, Caller], _Counts] = {}
         self._size = 0
-        self._first = 0
+        self._first_request_time = 0
 
     def add_half_full_listener(self, listener: Callable[[], None]) -> None:
         """Call `listener` whenever the table reaches half of its limit."""
@@ -93,18 +93,21 @@ class ProcessCounters:
             return
         self._size += 1
         if self._size == 1:
-            self._first = int(self._now())
+            self._first_request_time = int(self._now())
         elif self._size == COUNTERS_MAX // 2:
             for listener in self._half_full_listeners:
                 listener()
 
     def drain(self) -> Iterator[tuple[str, Counter]]:
         """Reset the counts at once, and return them with their namespace IDs. All get the times of the interval."""
-        by_caller, first, last = self._by_caller, self._first, int(self._now())
+        by_caller, first_time, last_time = self._by_caller, self._first_request_time, int(self._now())
         self._by_caller, self._size = {}, 0
         self.by_token.clear()
         return (
-            (namespace_id, (CounterKey(caller, str(operation), path, kind, bool(allowed)), Total(count, first, last)))
+            (
+                namespace_id,
+                (CounterKey(caller, str(operation), path, kind, bool(allowed)), Total(count, first_time, last_time)),
+            )
             for (namespace_id, caller), counts in by_caller.items()
             for (path, operation, allowed, kind), (count,) in counts.items()
         )
@@ -176,14 +179,14 @@ class RequestCounter:
     def _select_counts(self, entry: TokenEntry, operation: str, *, is_allowed: bool | None) -> _Counts:
         """Return the counts for a token's request. A guest's request is also counted in its home, without the path.
 
-        The home needs it to assess its own policies, and must keep none of a tenant's names after that is deleted.
+        The home needs the count to assess its own policies, but must not retain a deleted tenant's path names.
         """
         home_id, process = entry.namespace or ROOT_ID, self._process
         if home_id == self._namespace_id:
             return self._get_token_counts(entry)
-        cached = self._by_token.get(-id(entry))  # apart from the entry for the token's requests at home
+        cached = self._by_token.get(-id(entry))  # negated, because `id(entry)` keys the requests in its home
         if cached is None:
-            if len(self._by_token) >= TOKENS_MAX:
+            if len(self._by_token) >= CACHED_TOKENS_MAX:
                 self._by_token.clear()
             cached = self._by_token[-id(entry)] = process.get_counts(home_id, _build_caller(entry, ())), home_id, entry
         process.increment(cached[0], ("", operation, is_allowed, PathKind.PREFIX))
@@ -192,7 +195,7 @@ class RequestCounter:
     def _get_token_counts(self, entry: TokenEntry) -> _Counts:
         cached = self._by_token.get(id(entry))
         if cached is None or cached[1] != self._namespace_id:
-            if len(self._by_token) >= TOKENS_MAX:
+            if len(self._by_token) >= CACHED_TOKENS_MAX:
                 self._by_token.clear()
             counts = self._process.get_counts(self._namespace_id, self._derive_caller(entry))
             cached = self._by_token[id(entry)] = counts, self._namespace_id, entry

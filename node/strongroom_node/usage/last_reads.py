@@ -52,7 +52,7 @@ class LastReads:
     """One record for each secret that has been read. It is written at most once a day."""
 
     def __init__(self, view: StorageView, secrets: SecretLookup, now: Callable[[], float]) -> None:
-        """Read nothing yet."""
+        """Create the store without reading anything."""
         self._view = view
         self._secrets = secrets
         self._now = now

@@ -1,4 +1,4 @@
-"""Which records of counters to merge, and which have expired. No I/O."""
+"""Select the counter records to merge and those that have expired. No I/O."""
 
 from collections import defaultdict
 from collections.abc import Iterable

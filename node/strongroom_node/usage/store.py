@@ -32,7 +32,7 @@ class CounterStore:
     """Compressed chunks of counters, by minute, hour and day. A record is written once and never changed."""
 
     def __init__(self, view: StorageView, now: Callable[[], float]) -> None:
-        """Read nothing yet."""
+        """Create the store without reading anything."""
         self._view = view
         self._now = now
 
@@ -91,8 +91,8 @@ class CounterStore:
                     await asyncio.sleep(0)
             records = [record async for record in _encode_period(table)]
             await self._replace(sources, {_create_name(resolution, start): record for record in records})
-        if expired := list_expired(await self._list_names(), self._now()):
-            await self._replace(expired, {})
+        if expired_names := list_expired(await self._list_names(), self._now()):
+            await self._replace(expired_names, {})
 
     async def _replace(self, sources: list[RecordName], targets: dict[RecordName, bytes]) -> None:
         with self._view.transaction() as tx:

@@ -60,7 +60,7 @@ class PathKind(IntEnum):
 
 
 class CounterKey(msgspec.Struct, frozen=True, gc=False):
-    """What is counted, within one namespace. `operation` is an `Operation`, LOGIN or WATCH."""
+    """The key of a counter within one namespace. `operation` is an `Operation`, LOGIN or WATCH."""
 
     caller: Caller
     operation: str
@@ -88,7 +88,7 @@ class CounterTable:
     """Totals by key. Beyond `size_max` keys, requests are counted by mount, so that none is lost."""
 
     def __init__(self, size_max: int) -> None:
-        """Start empty."""
+        """Create an empty table."""
         self.totals: dict[CounterKey, Total] = {}
         self.size_max = size_max
 
@@ -96,13 +96,13 @@ class CounterTable:
         """Add counters to the totals."""
         totals = self.totals
         for counter_key, total in counters:
-            key, current = counter_key, totals.get(counter_key)
-            if current is None and len(totals) >= self.size_max:
+            key, current_total = counter_key, totals.get(counter_key)
+            if current_total is None and len(totals) >= self.size_max:
                 key = CounterKey(key.caller, key.operation, truncate_path(key.path), PathKind.OVERFLOW, key.is_allowed)
                 if key not in totals and len(totals) >= self.size_max + OVERFLOW_COUNTERS_MAX:
                     key = msgspec.structs.replace(key, caller=ANONYMOUS)
-                current = totals.get(key)
-            totals[key] = total if current is None else current.merge(total)
+                current_total = totals.get(key)
+            totals[key] = total if current_total is None else current_total.merge(total)
 
     def iter_chunks(self) -> Iterator[list[Counter]]:
         """Yield all counters in lists that are small enough to process without yielding."""

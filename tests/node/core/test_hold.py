@@ -27,7 +27,7 @@ async def prefix(request, node):
 @pytest.fixture
 async def accounts(node, prefix):
     accounts = Accounts().install(node)
-    node.core.namespaces.evict(next(iter(node.core.namespaces._open), ""))
+    node.core.namespaces.evict(next(iter(node.core.namespaces._open_runtimes), ""))
     await node.request("update", f"{prefix}sys/mounts/db", type="accounts")
     return accounts
 
@@ -35,7 +35,7 @@ async def accounts(node, prefix):
 async def mount_plugin(node, prefix="", **declarations):
     kind = EngineType(name="custom", summary="A plugin.", create=Engine, **declarations)
     node.core.namespaces.register(lambda _runtime: kind)
-    node.core.namespaces.evict(next(iter(node.core.namespaces._open), ""))
+    node.core.namespaces.evict(next(iter(node.core.namespaces._open_runtimes), ""))
     await node.request("update", f"{prefix}sys/mounts/plugin", type="custom")
 
 
@@ -76,7 +76,7 @@ async def test_revocation_is_deferred_on_hold_without_failed_attempts_and_runs_a
     for _ in range(12 if cause == "expiry" else 1):
         await run_all_work(node, 3601 if cause == "expiry" else 1)
     assert accounts.existing == {lease_id}
-    components = next(iter(node.core.namespaces._open.values())).components if prefix else node.core.components
+    components = next(iter(node.core.namespaces._open_runtimes.values())).components if prefix else node.core.components
     assert components.leases.get_stored(lease_id).attempts == 0
     assert components.expiration.systems.get_next_probe_time() is None
     await activate(node)

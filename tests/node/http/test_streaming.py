@@ -166,7 +166,7 @@ async def test_client_that_stops_reading_pauses_the_stream_and_times_out():
         client.writer.transport.pause_reading()
         client.send(GET)
         connection = await node.connection()
-        await node.until(lambda: connection.stalled)
+        await node.until(lambda: connection.write_pause)
         requested_count = chunks.requested_count
         # The kernel buffers a few megabytes, and then no more chunks are requested.
         assert requested_count < 1000
@@ -187,7 +187,7 @@ async def test_slow_reader_receives_the_whole_stream():
         client.writer.transport.pause_reading()
         client.send(GET)
         connection = await node.connection()
-        await node.until(lambda: connection.stalled)
+        await node.until(lambda: connection.write_pause)
         client.writer.transport.resume_reading()
         assert (await read_chunks(client))[1] == b"".join(chunks.pieces)
 
@@ -204,7 +204,7 @@ async def test_client_disconnect_closes_the_stream(is_stuck):
         client.send(GET)
         connection = await node.connection()
         if is_stuck:
-            await node.until(lambda: connection.stalled)
+            await node.until(lambda: connection.write_pause)
         else:
             gate.clear()
             requested_count = chunks.requested_count
@@ -250,7 +250,7 @@ async def test_drain_closes_a_stalled_stream():
         client.writer.transport.pause_reading()
         client.send(GET)
         connection = await node.connection()
-        await node.until(lambda: connection.stalled)
+        await node.until(lambda: connection.write_pause)
         await node.listener.drain(0)
         assert chunks.closed == 1
 

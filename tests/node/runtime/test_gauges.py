@@ -52,7 +52,7 @@ async def test_seal_unreachable_time_is_reported_only_with_auto_unseal():
     await set_up_development(core.seal_manager, core.components)
     assert index_by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] == 0
     kms.failure = SealUnavailable("gone")
-    await core.seal_manager.watch.check_health()
+    await core.seal_manager.health_monitor.check_health()
     assert index_by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] > 0
     await core.stop()
 

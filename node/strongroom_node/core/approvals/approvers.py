@@ -37,8 +37,8 @@ class Approvers:
             return False
         store = self._stores[factor.namespace]
         groups = (*map(store.get_group_by_name, factor.group_names), *map(store.get_group, factor.group_ids))
-        member_of = {group.id for group in context.groups}
-        return any(group is not None and group.id in member_of for group in groups)
+        member_group_ids = {group.id for group in context.groups}
+        return any(group is not None and group.id in member_group_ids for group in groups)
 
     def may_approve(self, participant: Participant, pending: PendingRequest, factor: RequiredFactor) -> bool:
         """Return whether a participant's approval would count for a factor."""
@@ -47,11 +47,11 @@ class Approvers:
 
     def list_counted(self, pending: PendingRequest, factor: RequiredFactor) -> list[Participant]:
         """Return the authorizations that count for a factor now, at most one for each entity."""
-        counted: dict[tuple[str, str], Participant] = {}
+        approvers_by_entity: dict[tuple[str, str], Participant] = {}
         for approver in pending.authorizations:
             if self.may_approve(approver, pending, factor):
-                counted.setdefault(self._resolve_id(approver), approver)
-        return list(counted.values())
+                approvers_by_entity.setdefault(self._resolve_id(approver), approver)
+        return list(approvers_by_entity.values())
 
     def is_approved(self, pending: PendingRequest, factors: Iterable[RequiredFactor]) -> bool:
         """Return whether a request is not denied, and has enough authorizations for each of these factors."""
@@ -66,12 +66,12 @@ class Approvers:
     def _resolve_context(self, participant: Participant, namespace: str) -> IdentityContext | None:
         """Return an active entity as a namespace sees it; None also if the entity's home is below that namespace."""
         homes = list(self._stores)
-        start, end = homes.index(participant.namespace), homes.index(namespace)
-        if not participant.entity_id or start > end:
+        home_depth, target_depth = homes.index(participant.namespace), homes.index(namespace)
+        if not participant.entity_id or home_depth > target_depth:
             return None
         entity = self._stores[participant.namespace].resolve(participant.entity_id)
         if not entity.is_active:
             return None
-        for home in homes[start + 1 : end + 1]:
+        for home in homes[home_depth + 1 : target_depth + 1]:
             entity = self._stores[home].resolve_guest(entity)
         return entity.context

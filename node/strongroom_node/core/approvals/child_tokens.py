@@ -1,4 +1,4 @@
-"""Keep a caller from shedding a control group or an MFA requirement by creating a token. No I/O."""
+"""Prevent a caller from bypassing a control group or an MFA requirement by creating a token. No I/O."""
 
 import re
 from collections.abc import Callable
@@ -13,7 +13,7 @@ _WILDCARD: Final = re.compile(r"[*+]")
 
 @dataclass(frozen=True, slots=True)
 class ChildAccess:
-    """Estimates where a new token has access. Every doubt counts as access.
+    """Estimates where a new token has access. If in doubt, it assumes access.
 
     `has_spellings` is true of a path with a name that has several spellings, and `is_in_child_namespace` of a path that
     leads into another namespace.

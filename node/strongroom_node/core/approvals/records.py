@@ -17,7 +17,7 @@ _NONCE: Final = bytes(12)
 
 
 class RequiredFactor(msgspec.Struct, frozen=True):
-    """A factor of a control group. Its groups are those of `namespace`, where its policy is; empty for root."""
+    """A factor of a control group. Its groups belong to `namespace`, the namespace of its policy; "" for root."""
 
     name: str
     approvals: int
@@ -95,13 +95,13 @@ def derive_client(entry: TokenEntry, entity_id: str) -> str:
     return hashlib.sha256(f"{entry.namespace}/{client_id}".encode()).hexdigest()[:32]
 
 
-def encrypt_call(wrapping_token: str, call: bytes) -> bytes:
-    """Encrypt an encoded request. It has the requester's token, which the store alone must not reveal."""
-    return _derive_cipher(wrapping_token).encrypt(_NONCE, call, None)
+def encrypt_request(wrapping_token: str, encoded_request: bytes) -> bytes:
+    """Encrypt an encoded request. It contains the requester's token, which the store alone must not reveal."""
+    return _derive_cipher(wrapping_token).encrypt(_NONCE, encoded_request, None)
 
 
-def decrypt_call(wrapping_token: str, ciphertext: bytes) -> bytes:
-    """Reverse `encrypt_call`."""
+def decrypt_request(wrapping_token: str, ciphertext: bytes) -> bytes:
+    """Reverse `encrypt_request`."""
     return _derive_cipher(wrapping_token).decrypt(_NONCE, ciphertext, None)
 
 

@@ -1,7 +1,7 @@
 """The approval step of the pipeline: stores a controlled request, and later runs it at most once.
 
 An unwrap sends the stored request through the whole pipeline again, with the requester's token. Right before the engine
-is called, this step deletes the request and waits for that to commit. Of any number of unwraps, only one gets that far.
+is called, this step deletes the request and waits for that to commit. Only one of several concurrent unwraps succeeds.
 """
 
 from collections.abc import Awaitable, Callable
@@ -43,7 +43,7 @@ REASON_CHARACTERS_MAX: Final = 1024
 DEFAULT_TTL_SECONDS: Final = 24 * 3600.0
 """Vault's default."""
 
-CALL_BYTES_MAX: Final = 256 << 10
+STORED_REQUEST_BYTES_MAX: Final = 256 << 10
 """The size of a stored request with its headers. A namespace's pending requests then take at most about 512 MiB."""
 
 NOT_APPROVED: Final = "request needs further approval"
@@ -52,7 +52,7 @@ NOT_APPROVED: Final = "request needs further approval"
 _EVENT_TEXT_BYTES_MAX: Final = 512
 """Four texts of this size fit into an event."""
 
-_FORMAT: Final = 4
+_REQUIRED_FORMAT: Final = 4
 """Older nodes cannot unwrap a pending request."""
 
 
@@ -124,23 +124,23 @@ class ApprovalStep:
             raise PermissionDenied(
                 "permission denied: the request needs approval, but a request for one node or for a stream cannot wait"
             )
-        if not self.store.view.is_format_readable(_FORMAT):
+        if not self.store.view.is_format_readable(_REQUIRED_FORMAT):
             raise PermissionDenied(
-                f"permission denied: the request needs approval, and that needs storage format {_FORMAT}, which not "
-                "all nodes of this cluster support yet"
+                f"permission denied: the request needs approval, and that needs storage format {_REQUIRED_FORMAT}, "
+                "which not all nodes of this cluster support yet"
             )
         if request.inline_entry is not None:  # its token does not outlive the request
             raise BadRequest("a request with inline authentication cannot wait for approval; log in first")
-        if request.written:  # the active node was lost after it stored the request, and the token is lost with it
+        if request.written:  # the active node stored the request, then failed before returning its token
             raise Unavailable("the response to a request that needs approval cannot be rebuilt")
-        request.approval = ApprovalState(decision, _get_approved(request))
+        request.approval = ApprovalState(decision, _get_approved_request(request))
 
     def has_passed_mfa(self, request: Request, decision: Decision) -> bool:
-        """Return whether a request runs an approved one, which passed all of the decision's MFA methods when sent."""
-        approved = _get_approved(request)
-        if approved is None or request.auth is None:
+        """Return whether this replays an approved request that had passed all of the decision's MFA methods."""
+        approved_request = _get_approved_request(request)
+        if approved_request is None or request.auth is None:
             return False
-        return set(list_mfa_methods(decision, request.auth)) <= set(approved.passed_mfa_methods)
+        return set(list_mfa_methods(decision, request.auth)) <= set(approved_request.passed_mfa_methods)
 
     # --- before the engine is called
 
@@ -159,9 +159,9 @@ class ApprovalStep:
         return await self._defer(request, request.auth, mount, state.decision)
 
     async def _defer(self, request: Request, entry: TokenEntry, mount: Mount, decision: Decision) -> Response:
-        call = _encode_call(request)
+        encoded_request = _encode_without_mfa(request)
         # Approvers see the data as it will be decoded for the engine.
-        data = select_readable_data(request, decode_request(call).data, mount)
+        data = select_readable_data(request, decode_request(encoded_request).data, mount)
         requester = self.approvers.identify(entry, self._now(), _parse_reason(request))
         draft = PendingRequest(
             key="",
@@ -179,7 +179,7 @@ class ApprovalStep:
         ttl = min((group.ttl for group in decision.control_groups if group.ttl), default=DEFAULT_TTL_SECONDS)
         ttl = min(ttl, self.store.get_config().max_ttl or ttl)
         with self.store.view.transaction() as tx:
-            info, pending = self.store.create_in(tx, draft, ttl, call, data)
+            info, pending = self.store.create_in(tx, draft, ttl, encoded_request, data)
             self.emit_event(tx, "request", pending, requester)
         await tx.commit()
         warning = "approval required: the request has not run; unwrap the wrapping token once it is approved"
@@ -216,21 +216,21 @@ class ApprovalStep:
         """Return whether a token of any namespace is the wrapping token of a controlled request."""
         return (self._find_home(token) or self).store.find_by_token(token) is not None
 
-    async def execute(self, unwrap: Request, token: str) -> Response | None:
+    async def execute(self, unwrap_request: Request, token: str) -> Response | None:
         """Run the approved request of a wrapping token, and return its encoded response. Raises RequestError."""
-        if (home := self._find_home(token)) is not None:
-            return await home.execute(unwrap, token)
+        if (home_step := self._find_home(token)) is not None:
+            return await home_step.execute(unwrap_request, token)
         pending = self.store.find_by_token(token)
         if pending is None:
             raise BadRequest(INVALID_TOKEN)
         self._require_approved(pending)  # a premature unwrap must not cost a use of the requester's token
-        request = decode_request(self.store.read_call(pending, token))
-        request.id = f"{unwrap.id}.1"
-        request.remote_address, request.remote_port = unwrap.remote_address, unwrap.remote_port
+        request = decode_request(self.store.read_request(pending, token))
+        request.id = f"{unwrap_request.id}.1"
+        request.remote_address, request.remote_port = unwrap_request.remote_address, unwrap_request.remote_port
         request.approval = ApprovalState(approved=pending)
         try:
             response = await self._run_request(request)
-        except InvalidToken:  # an agent would take this for the end of its own token
+        except InvalidToken:  # an agent would conclude that its own token has expired
             raise PermissionDenied("permission denied: the requester's token is no longer valid") from None
         if response is None or response.raw is not None:
             return response
@@ -239,7 +239,7 @@ class ApprovalStep:
         return Response(raw=EncodedResponse(status, body), headers=response.headers)
 
 
-def _get_approved(request: Request) -> PendingRequest | None:
+def _get_approved_request(request: Request) -> PendingRequest | None:
     state: ApprovalState | None = request.approval
     return None if state is None else state.approved
 
@@ -259,17 +259,17 @@ def _report_requirement(request: Request) -> Response:
     return Response(raw=EncodedResponse(200, body), headers={APPROVAL_HEADER: "required"})
 
 
-def _encode_call(request: Request) -> bytes:
+def _encode_without_mfa(request: Request) -> bytes:
     """Encode a request without its MFA credentials, which are used up. Raises RequestTooLarge."""
     headers = CIMultiDict(request.headers)
     headers.popall("X-Vault-MFA", None)
     try:
-        call = encode_request(msgspec.structs.replace(request, headers=headers))
+        encoded_request = encode_request(msgspec.structs.replace(request, headers=headers))
     except WireInvalid as error:
         raise BadRequest("the request needs approval, but cannot be stored") from error
-    if len(call) > CALL_BYTES_MAX:
-        raise RequestTooLarge(f"a request that needs approval has at most {CALL_BYTES_MAX} bytes")
-    return call
+    if len(encoded_request) > STORED_REQUEST_BYTES_MAX:
+        raise RequestTooLarge(f"a request that needs approval has at most {STORED_REQUEST_BYTES_MAX} bytes")
+    return encoded_request
 
 
 def _parse_reason(request: Request) -> str:

@@ -17,8 +17,8 @@ from strongroom_node.core.approvals.records import (
     PendingRequest,
     decode_config,
     decode_pending,
-    decrypt_call,
-    encrypt_call,
+    decrypt_request,
+    encrypt_request,
 )
 from strongroom_node.core.wrapping import INVALID_TOKEN, ResponseWrapper, WrapRecord
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
@@ -38,9 +38,11 @@ PENDING_PER_CLIENT_MAX: Final = 32
 _REMOVALS_MAX: Final = 64
 """Obsolete index entries that one new request removes."""
 
-_INDEX: Final = "pending/"
-_CONFIG: Final = "config"
-_RECORD, _DATA, _CALL = "/approval", "/approval-data", "/approval-call"
+_INDEX_PREFIX: Final = "pending/"
+_CONFIG_KEY: Final = "config"
+_RECORD_SUFFIX: Final = "/approval"
+_DATA_SUFFIX: Final = "/approval-data"
+_REQUEST_SUFFIX: Final = "/approval-call"
 
 
 class ApprovalStore:
@@ -55,12 +57,12 @@ class ApprovalStore:
 
     def get_config(self) -> ControlGroupConfig:
         """Return the namespace's settings."""
-        return self.view.get_checked(_CONFIG, decode_config) or ControlGroupConfig()
+        return self.view.get_checked(_CONFIG_KEY, decode_config) or ControlGroupConfig()
 
     async def write_config(self, config: ControlGroupConfig) -> None:
         """Replace the namespace's settings."""
         with self.view.transaction() as tx:
-            tx.put(_CONFIG, msgspec.json.encode(config))
+            tx.put(_CONFIG_KEY, msgspec.json.encode(config))
         await tx.commit()
 
     # --- reading
@@ -79,23 +81,23 @@ class ApprovalStore:
 
     def list_keys(self) -> list[str]:
         """Return the keys of all pending requests and of some obsolete ones, in the order of their expiry."""
-        return [_get_token_key(name) for name in self.view.list_page(_INDEX, limit=PENDING_MAX)]
+        return [_get_token_key(name) for name in self.view.list_page(_INDEX_PREFIX, limit=PENDING_MAX)]
 
     def _read_record(self, entry: TokenEntry | None) -> PendingRequest | None:
         if entry is None or entry.policies != (CONTROL_GROUP,):
             return None
-        return self._cubbyholes.get_checked(entry.key + _RECORD, decode_pending)
+        return self._cubbyholes.get_checked(entry.key + _RECORD_SUFFIX, decode_pending)
 
     def read_data(self, pending: PendingRequest) -> dict[str, Any]:
-        """Return the request's data, as far as it is stored for approvers."""
-        return msgspec.json.decode(self._cubbyholes.get(pending.key + _DATA) or b"{}", type=dict[str, Any])
+        """Return the part of the request's data that is stored for approvers."""
+        return msgspec.json.decode(self._cubbyholes.get(pending.key + _DATA_SUFFIX) or b"{}", type=dict[str, Any])
 
-    def read_call(self, pending: PendingRequest, token: str) -> bytes:
+    def read_request(self, pending: PendingRequest, token: str) -> bytes:
         """Return the encoded request, which only its wrapping token decrypts. Raises BadRequest."""
-        stored = self._cubbyholes.get(pending.key + _CALL)
-        if stored is None:
+        ciphertext = self._cubbyholes.get(pending.key + _REQUEST_SUFFIX)
+        if ciphertext is None:
             raise BadRequest(INVALID_TOKEN)
-        return decrypt_call(token, stored)
+        return decrypt_request(token, ciphertext)
 
     # --- writing, in a transaction of `view`
 
@@ -103,18 +105,18 @@ class ApprovalStore:
         """Return a request as the transaction sees it, or None if its token is gone."""
         if not self._tokens.is_usable(tx, key):
             return None
-        return tx.at(self._cubbyholes).get_checked(key + _RECORD, decode_pending)
+        return tx.at(self._cubbyholes).get_checked(key + _RECORD_SUFFIX, decode_pending)
 
     def create_in(
-        self, tx: Transaction, draft: PendingRequest, ttl: float, call: bytes, data: dict[str, Any]
+        self, tx: Transaction, draft: PendingRequest, ttl: float, encoded_request: bytes, data: dict[str, Any]
     ) -> tuple[WrapInfo, PendingRequest]:
         """Store a request with a new token, whose key, accessor and expiry complete `draft`. Raises TooManyRequests."""
-        self._make_room(tx, draft.client)
+        self._prune_and_require_capacity(tx, draft.client)
         info, entry = self._wrapping.create_token_in(tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP)
         pending = replace(draft, key=entry.key, accessor=entry.accessor, expire_time=entry.expire_time)
         cubbyhole_tx = tx.at(self._cubbyholes)
-        cubbyhole_tx.put(entry.key + _CALL, encrypt_call(info.token, call))
-        cubbyhole_tx.put(entry.key + _DATA, msgspec.json.encode(data))
+        cubbyhole_tx.put(entry.key + _REQUEST_SUFFIX, encrypt_request(info.token, encoded_request))
+        cubbyhole_tx.put(entry.key + _DATA_SUFFIX, msgspec.json.encode(data))
         self.put_in(tx, pending)
         tx.put(_build_index_key(pending), b"")
         return info, pending
@@ -122,34 +124,34 @@ class ApprovalStore:
     def put_in(self, tx: Transaction, pending: PendingRequest) -> None:
         """Store the new state of a request. A denial also deletes what the request would have sent."""
         cubbyhole_tx = tx.at(self._cubbyholes)
-        cubbyhole_tx.put(pending.key + _RECORD, msgspec.json.encode(pending))
+        cubbyhole_tx.put(pending.key + _RECORD_SUFFIX, msgspec.json.encode(pending))
         if pending.denial is not None:
-            cubbyhole_tx.delete(pending.key + _CALL)
-            cubbyhole_tx.delete(pending.key + _DATA)
+            cubbyhole_tx.delete(pending.key + _REQUEST_SUFFIX)
+            cubbyhole_tx.delete(pending.key + _DATA_SUFFIX)
 
     def remove_in(self, tx: Transaction, pending: PendingRequest) -> None:
         """Delete a request with its wrapping token."""
         self._tokens.remove_in(tx, pending.key)
         tx.delete(_build_index_key(pending))
 
-    def _make_room(self, tx: Transaction, client: str) -> None:
+    def _prune_and_require_capacity(self, tx: Transaction, client: str) -> None:
         """Remove obsolete entries of the index, and raise TooManyRequests if there is still no room for a request."""
-        names = tx.list_page(_INDEX, limit=PENDING_MAX)
-        own_names = {name for name in names if f".{client}." in name}
-        candidates = names if len(names) == PENDING_MAX else {*own_names, *names[:_REMOVALS_MAX]}
-        obsolete = [name for name in candidates if not self._tokens.is_usable(tx, _get_token_key(name))]
-        if len(own_names.difference(obsolete)) >= PENDING_PER_CLIENT_MAX:
+        names = tx.list_page(_INDEX_PREFIX, limit=PENDING_MAX)
+        client_names = {name for name in names if f".{client}." in name}
+        candidates = names if len(names) == PENDING_MAX else {*client_names, *names[:_REMOVALS_MAX]}
+        obsolete_names = [name for name in candidates if not self._tokens.is_usable(tx, _get_token_key(name))]
+        if len(client_names.difference(obsolete_names)) >= PENDING_PER_CLIENT_MAX:
             raise TooManyRequests(
                 f"a requester can have at most {PENDING_PER_CLIENT_MAX} requests that wait for approval; withdraw one"
             )
-        if len(names) - len(obsolete) >= PENDING_MAX:
+        if len(names) - len(obsolete_names) >= PENDING_MAX:
             raise TooManyRequests(f"a namespace can have at most {PENDING_MAX} requests that wait for approval")
-        for name in obsolete[:_REMOVALS_MAX]:
-            tx.delete(_INDEX + name)
+        for name in obsolete_names[:_REMOVALS_MAX]:
+            tx.delete(_INDEX_PREFIX + name)
 
 
 def _build_index_key(pending: PendingRequest) -> str:
-    return f"{_INDEX}{int(pending.expire_time):012d}.{pending.client}.{pending.key}"
+    return f"{_INDEX_PREFIX}{int(pending.expire_time):012d}.{pending.client}.{pending.key}"
 
 
 def _get_token_key(index_name: str) -> str:

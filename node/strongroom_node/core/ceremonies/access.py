@@ -30,10 +30,10 @@ class CeremonyAccess:
                 "rekey and root token generation need no token, unlike in Vault 2.0",
                 hint="set enable_unauthenticated_access = [] to require one",
             )
-        if unknown := sorted(set(open_families or ()) - set(CeremonyFamily)):
+        if unknown_families := sorted(set(open_families or ()) - set(CeremonyFamily)):
             _log.warning(
                 "enable_unauthenticated_access has values that name no operation, and are ignored",
-                values=",".join(unknown),
+                values=",".join(unknown_families),
                 expected=",".join(CeremonyFamily),
             )
 

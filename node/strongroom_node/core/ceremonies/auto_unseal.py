@@ -25,7 +25,7 @@ FIRST_ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 """How long startup waits for the first attempt. A healthy KMS responds in milliseconds."""
 
 _RETRY_BACKOFF: Final = Backoff(1.0, 30.0)
-"""The backoff for an unreachable seal: in the end, about as often as an operator would check."""
+"""The backoff for an unreachable seal: the longest delay is about as long as an operator would wait."""
 
 _POLL_INTERVAL_SECONDS: Final = 10.0
 """How often to check whether another node has completed a pending seal migration."""
@@ -54,20 +54,20 @@ class AutoUnsealer:
     def __init__(
         self,
         key_store: RootKeyStore,
-        open_barrier: Callable[[bytes], Awaitable[None]],
+        unseal_barrier: Callable[[bytes], Awaitable[None]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Prepare for auto-unseal.
 
-        `open_barrier` receives the root key and acquires the ceremony lock. It does nothing once `is_finished` is set.
+        `unseal_barrier` receives the root key and acquires the ceremony lock. It is a no-op once `is_finished` is set.
         """
         self.failure: AutoUnsealFailure | None = None
         self.is_finished = False
         self._key_store = key_store
-        self._open_barrier = open_barrier
+        self._unseal_barrier = unseal_barrier
         self._clock = clock
-        self._background = LoopSupervisor()
-        self._has_logged_migration: bool | None = None
+        self._retry_tasks = LoopSupervisor()
+        self._logged_migration_pending: bool | None = None
 
     async def start(self, sleep: Sleep = asyncio.sleep) -> None:
         """Try once, then retry in the background if the seal is unreachable. Call it again after initialization.
@@ -75,7 +75,7 @@ class AutoUnsealer:
         Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
         stored key or that key does not unseal the store, and any error from preparing the node to serve.
         """
-        await self._background.stop()
+        await self._retry_tasks.stop()
         self.is_finished = False
         try:
             async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
@@ -89,7 +89,7 @@ class AutoUnsealer:
         else:
             if is_done:
                 return
-        self._background.start("opening", lambda: self._retry_unseal(sleep))
+        self._retry_tasks.start("opening", lambda: self._retry_unseal(sleep))
 
     def mark_unsealed(self) -> None:
         """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""
@@ -99,7 +99,7 @@ class AutoUnsealer:
     async def stop(self) -> None:
         """Stop retrying."""
         self.mark_unsealed()
-        await self._background.stop()
+        await self._retry_tasks.stop()
 
     async def _attempt_unseal(self) -> bool:
         """Unseal the barrier if that is possible without operators. Return whether no retry is needed."""
@@ -114,15 +114,15 @@ class AutoUnsealer:
         if not key_store.seal.stores_keys:
             return True
         # The KMS call runs without the lock, so that operators are not blocked by an unresponsive KMS.
-        await self._open_barrier(await key_store.unwrap_root_key())
+        await self._unseal_barrier(await key_store.unwrap_root_key())
         return True
 
     def _log_migration_state(self, active_seal: Seal) -> None:
         key_store = self._key_store
         is_pending = active_seal is not key_store.seal
-        if is_pending == self._has_logged_migration:
+        if is_pending == self._logged_migration_pending:
             return
-        self._has_logged_migration = is_pending
+        self._logged_migration_pending = is_pending
         if is_pending:
             log.warning(
                 "seal migration is pending, unseal with -migrate", before=active_seal.kind, after=key_store.seal.kind

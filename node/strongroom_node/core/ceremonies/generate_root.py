@@ -99,9 +99,8 @@ class GenerateRoot:
         self._attempt = attempt
 
     async def _cancel_attempt(self, *, is_authorized: bool) -> None:
-        require_cancel_permission(
-            self._attempt, is_authorized=is_authorized
-        )  # under the lock, as the attempt may have changed
+        # Checked under the lock, because the attempt may have changed.
+        require_cancel_permission(self._attempt, is_authorized=is_authorized)
         self.reset()
 
     async def _submit_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
@@ -125,16 +124,16 @@ class GenerateRoot:
         self.reset()
         return response
 
-    def _build_response(self, attempt: RootGeneration, progress: int, encoded: str) -> dict[str, Any]:
-        required = self._key_store.read_share_plan().threshold
+    def _build_response(self, attempt: RootGeneration, progress: int, encoded_token: str) -> dict[str, Any]:
+        threshold = self._key_store.read_share_plan().threshold
         return {
             "nonce": attempt.nonce,
             "started": True,
             "progress": progress,
-            "required": required,
-            "complete": progress == required,
-            "encoded_token": encoded,
-            "encoded_root_token": encoded,
+            "required": threshold,
+            "complete": progress == threshold,
+            "encoded_token": encoded_token,
+            "encoded_root_token": encoded_token,
             "pgp_fingerprint": attempt.pgp_fingerprint,
             "otp": "",
             "otp_length": 0,

@@ -21,16 +21,16 @@ _RECOVERY_FIELDS: Final = {
 }
 """Each field that describes unseal keys, and its counterpart for recovery keys."""
 
-_USED_FOR_RECOVERY: Final = (
+_RECOVERY_KEYS_WARNING: Final = (
     'The seal "{kind}" unseals automatically, so {fields} were applied to the recovery keys. These are recovery keys:'
     " they authorize generate-root, rekey and a seal change, but cannot unseal the server if the seal's key is lost."
 )
-_NO_ROOT_TOKEN: Final = "The server is initialized, but no root token could be created: {cause}. {advice}"
-_GENERATE_ROOT: Final = (
+_NO_ROOT_TOKEN_WARNING: Final = "The server is initialized, but no root token could be created: {cause}. {advice}"
+_GENERATE_ROOT_ADVICE: Final = (
     "Keep these keys: they are not shown again. Fix the cause, {unseal} the server, and create a root token with"
     ' "operator generate-root".'
 )
-_START_OVER: Final = (
+_REINITIALIZE_ADVICE: Final = (
     "Without a token or recovery keys, no one can log in: fix the cause, empty the storage, and initialize again."
 )
 
@@ -65,8 +65,8 @@ class InitKeys:
 
     def explain_missing_token(self, cause: str) -> str:
         """Return the warning for an initialization that created these keys but no root token."""
-        advice = _GENERATE_ROOT.format(unseal="restart" if self.is_recovery else "unseal")
-        return _NO_ROOT_TOKEN.format(cause=cause, advice=advice if self.shares else _START_OVER)
+        advice = _GENERATE_ROOT_ADVICE.format(unseal="restart" if self.is_recovery else "unseal")
+        return _NO_ROOT_TOKEN_WARNING.format(cause=cause, advice=advice if self.shares else _REINITIALIZE_ADVICE)
 
 
 async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
@@ -74,8 +74,8 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
     seal = key_store.seal
     if seal.stores_keys:
         body, warnings = _apply_to_recovery_keys(body, seal.kind)
-    elif misplaced := [name for name in _RECOVERY_FIELDS.values() if getattr(body, name)]:
-        raise BadRequest(f"parameters {','.join(misplaced)} not applicable to seal type {seal.kind}")
+    elif recovery_fields := [name for name in _RECOVERY_FIELDS.values() if getattr(body, name)]:
+        raise BadRequest(f"parameters {','.join(recovery_fields)} not applicable to seal type {seal.kind}")
     if key_store.is_initialized:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
@@ -89,10 +89,10 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
         return replace(init_request, root_recipient=parse_recipient(body.root_token_pgp_key))
 
 
-def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[str, ...]]:
+def _apply_to_recovery_keys(body: InitBody, seal_type: str) -> tuple[InitBody, tuple[str, ...]]:
     """Read the fields for unseal keys as those for recovery keys, and return the body with a warning.
 
-    Raises BadRequest if the request gives both with different values: either choice would surprise the operator.
+    Raises BadRequest if the request sets both with different values: either choice would surprise the operator.
     """
     provided_fields = {name: recovery_name for name, recovery_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
     if not provided_fields:
@@ -104,14 +104,14 @@ def _apply_to_recovery_keys(body: InitBody, kind: str) -> tuple[InitBody, tuple[
     ]
     if conflicts:
         raise BadRequest(
-            f"parameters {','.join(conflicts)} not applicable to seal type {kind}: they differ from"
+            f"parameters {','.join(conflicts)} not applicable to seal type {seal_type}: they differ from"
             f" {','.join(provided_fields[name] for name in conflicts)}; use only -recovery-shares, -recovery-threshold"
             " and -recovery-pgp-keys"
         )
-    merged = structs.replace(
+    merged_body = structs.replace(
         body, **{recovery_name: getattr(body, name) for name, recovery_name in provided_fields.items()}
     )
-    return merged, (_USED_FOR_RECOVERY.format(kind=kind, fields=", ".join(provided_fields)),)
+    return merged_body, (_RECOVERY_KEYS_WARNING.format(kind=seal_type, fields=", ".join(provided_fields)),)
 
 
 async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> InitKeys:

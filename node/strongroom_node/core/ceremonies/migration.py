@@ -68,14 +68,14 @@ class SealMigration:
         if key_store.barrier.get_plain(ROOT_KEY_PATH) != self._replaced_record:  # another node has migrated, or rekeyed
             self.reset()
             return
-        before = key_store.active_seal.kind
+        old_seal_type = key_store.active_seal.kind
         try:
             await key_store.barrier.put_plain(self._records)
         except NotActive:
             log.info("seal migration is left to the active node")
             return
         self.reset()
-        log.info("seal migrated", before=before, after=key_store.seal.kind)
+        log.info("seal migrated", before=old_seal_type, after=key_store.seal.kind)
 
     def reset(self) -> None:
         """Drop the prepared records."""

@@ -195,9 +195,8 @@ class Rekey:
         self._progress = progress
 
     async def _cancel_rekey(self, *, is_authorized: bool) -> None:
-        require_cancel_permission(
-            self._progress, is_authorized=is_authorized
-        )  # under the lock, as the rekey may have changed
+        # Checked under the lock, because the rekey may have changed.
+        require_cancel_permission(self._progress, is_authorized=is_authorized)
         self.reset()
 
     async def _restart_verification(self, *, is_authorized: bool) -> None:

@@ -36,10 +36,10 @@ JOIN_KEY_PATH: Final = "core/hsm/join-key"
 
 # A key's purpose is wrapped together with it. Otherwise an attacker with write access to the disk could swap the
 # wrapped recovery key and the wrapped root key.
-_ROOT: Final = b"root\x00"
-_RECOVERY: Final = b"recovery\x00"
-_JOIN: Final = b"join\x00"
-_PROBE: Final = b"probe\x00"
+_ROOT_PURPOSE: Final = b"root\x00"
+_RECOVERY_PURPOSE: Final = b"recovery\x00"
+_JOIN_PURPOSE: Final = b"join\x00"
+_PROBE_PURPOSE: Final = b"probe\x00"
 NO_PLAN: Final = SharePlan(0, 0)
 
 
@@ -108,7 +108,7 @@ class RootKeyStore:
         if self.old_seal is not None and self._read_seal_type() == self.seal.kind == self.old_seal.kind:
             wrapped_root = self.barrier.get_plain(ROOT_KEY_PATH)
             try:
-                await self._unwrap_record(ROOT_KEY_PATH, _ROOT, self.seal)
+                await self._unwrap_record(ROOT_KEY_PATH, _ROOT_PURPOSE, self.seal)
             except UnwrapFailed:
                 self._old_seal_record = wrapped_root  # applies only while the stored record is still this one
         return self.active_seal
@@ -120,10 +120,10 @@ class RootKeyStore:
     def check_seal_type(self) -> None:
         """Raise SealConfigInvalid if the store's seal type matches no configured seal."""
         if self._select_active_seal() is None:
-            stored = self._read_seal_type()
+            stored_type = self._read_seal_type()
             raise SealConfigInvalid(
-                f'this store is sealed with "{stored}" but the configured seal is "{self.seal.kind}":'
-                f' to migrate, keep the stanza seal "{stored}" and add disabled = "true" to it'
+                f'this store is sealed with "{stored_type}" but the configured seal is "{self.seal.kind}":'
+                f' to migrate, keep the stanza seal "{stored_type}" and add disabled = "true" to it'
             )
 
     def generate_key(self) -> bytes:
@@ -150,7 +150,7 @@ class RootKeyStore:
         self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
     ) -> dict[str, bytes]:
         """Build the records of the recovery key: wrapped by `seal`, its share counts, and its verifier."""
-        blob = await _wrap_verified(seal, _RECOVERY + recovery_key)
+        blob = await _wrap_verified(seal, _RECOVERY_PURPOSE + recovery_key)
         return {
             RECOVERY_KEY_PATH: blob,
             RECOVERY_CONFIG_PATH: self.encode_share_plan(plan, "shamir"),
@@ -158,7 +158,7 @@ class RootKeyStore:
         }
 
     async def build_seal_records(self, seal: Seal, root_key: bytes, combined_key: bytes) -> dict[str, bytes | None]:
-        """Build every record that puts the store under another seal; None deletes one. Raises SealError.
+        """Build every record that switches the store to another seal; None deletes one. Raises SealError.
 
         Key holders keep their shares: `combined_key`, which the shares combine to, becomes the recovery key of an
         auto-unseal seal or the unseal key of a Shamir seal.
@@ -179,16 +179,20 @@ class RootKeyStore:
         blob = blob or self.barrier.get_plain(RECOVERY_KEY_PATH)
         if blob is None:
             return {}
-        return {RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, await _unwrap_key(blob, _RECOVERY, self.seal))}
+        return {
+            RECOVERY_VERIFIER_PATH: build_verifier(
+                root_key, blob, await _unwrap_key(blob, _RECOVERY_PURPOSE, self.seal)
+            )
+        }
 
     async def is_wrapped_by(self, seal: Seal) -> bool:
-        """Return whether the stored root key is under the current key of `seal`. Raises SealError if unreachable."""
+        """Return whether the current key of `seal` wrapped the stored root key. Raises SealError if unreachable."""
         blob = self.barrier.get_plain(ROOT_KEY_PATH)
         if blob is None or self._read_seal_type() != seal.kind:
             return False
         try:
             if seal.stores_keys:
-                await _unwrap_key(blob, _ROOT, seal)
+                await _unwrap_key(blob, _ROOT_PURPOSE, seal)
             return seal.is_current(blob)
         except UnwrapFailed:
             return False
@@ -198,16 +202,16 @@ class RootKeyStore:
         self.seal, self.old_seal, self._old_seal_record = seal, None, None
 
     def encode_share_plan(self, plan: SharePlan, kind: str) -> bytes:
-        """Encode a share plan for storage. Tampering with it gains nothing: too few shares give a wrong key."""
+        """Encode a share plan for storage. Tampering with it gains nothing: too few shares yield a wrong key."""
         return codec.pack({"type": kind, "shares": plan.shares, "threshold": plan.threshold})
 
     async def unwrap_root_key(self, unseal_key: bytes | None = None) -> bytes:
         """Unwrap the root key with `active_seal`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreCorrupt."""
-        return await self._unwrap_record(ROOT_KEY_PATH, _ROOT, _apply_unseal_key(self.active_seal, unseal_key))
+        return await self._unwrap_record(ROOT_KEY_PATH, _ROOT_PURPOSE, _apply_unseal_key(self.active_seal, unseal_key))
 
     async def unwrap_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
         """Unwrap the join key of a cluster that uses the same seal. Raises UnwrapFailed or SealUnavailable."""
-        return SecretBytes(await _unwrap_key(blob, _JOIN, _apply_unseal_key(self.seal, unseal_key)))
+        return SecretBytes(await _unwrap_key(blob, _JOIN_PURPOSE, _apply_unseal_key(self.seal, unseal_key)))
 
     def build_join_record(self) -> tuple[str, SharePlan, bytes]:
         """Return the seal type, the share plan and the wrapped join key, for a joining node."""
@@ -221,24 +225,24 @@ class RootKeyStore:
         """Return the storage keys of the seal configuration and the wrapped root key."""
         return (SEAL_CONFIG_PATH.encode(), ROOT_KEY_PATH.encode())
 
-    async def require_restorable(self, find: Callable[[bytes], bytes | None]) -> None:
+    async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> None:
         """Raise BadRequest unless this seal could unseal a snapshot with these records, as far as it can check.
 
         Restoring a snapshot that no node can unseal would destroy the cluster. Raises Unavailable if the seal is
         unreachable.
         """
-        config, wrapped = (find(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
-        if any(record is None or record[FLAGS_OFFSET] != FLAGS_PLAIN for record in (config, wrapped)):
+        config, wrapped_root = (get_record(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
+        if any(record is None or record[FLAGS_OFFSET] != FLAGS_PLAIN for record in (config, wrapped_root)):
             raise BadRequest("the snapshot has no valid seal configuration, so the restored data could not be unsealed")
-        kind = _decode_config(config).get("type") if config is not None else None
-        if kind != self.seal.kind:
+        seal_type = _decode_config(config).get("type") if config is not None else None
+        if seal_type != self.seal.kind:
             raise BadRequest(
-                f'the snapshot is sealed with "{str(kind)[:64]}", and this node is configured with'
+                f'the snapshot is sealed with "{str(seal_type)[:64]}", and this node is configured with'
                 f' "{self.seal.kind}": configure that seal first'
             )
-        if self.seal.stores_keys and wrapped is not None:
+        if self.seal.stores_keys and wrapped_root is not None:
             try:
-                await _unwrap_key(wrapped[BODY_OFFSET:], _ROOT, self.seal)
+                await _unwrap_key(wrapped_root[BODY_OFFSET:], _ROOT_PURPOSE, self.seal)
             except UnwrapFailed as error:
                 raise BadRequest(f"this node's seal cannot unwrap the snapshot's root key: {error}") from error
             except SealUnavailable as error:
@@ -252,7 +256,11 @@ class RootKeyStore:
         self.barrier.require_unsealed()
         if seal_type != self.seal.kind:
             raise UnwrapFailed(f'the snapshot is sealed with "{seal_type}", and this node with "{self.seal.kind}"')
-        return await _unwrap_key(wrapped, _ROOT, self.seal) if self.seal.stores_keys else self.barrier.keys.root_key()
+        return (
+            await _unwrap_key(wrapped, _ROOT_PURPOSE, self.seal)
+            if self.seal.stores_keys
+            else self.barrier.keys.root_key()
+        )
 
     async def authenticate(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key`, combined from shares, is the unseal key or the recovery key in use."""
@@ -278,26 +286,26 @@ class RootKeyStore:
         """Raise UnwrapFailed unless `key` is the recovery key."""
         if self.barrier.get_plain(RECOVERY_KEY_PATH) is None:
             raise UnwrapFailed("no recovery key found")
-        stored_key = await self._unwrap_record(RECOVERY_KEY_PATH, _RECOVERY, self.active_seal)
+        stored_key = await self._unwrap_record(RECOVERY_KEY_PATH, _RECOVERY_PURPOSE, self.active_seal)
         if not hmac.compare_digest(stored_key, key):
             raise UnwrapFailed("recovery key does not match submitted values")
 
     async def build_rewrapped_records(self) -> dict[str, bytes]:
-        """Build the records that put the stored keys under the seal's current key, and renew a stale verifier.
+        """Build the records that rewrap the stored keys with the seal's current key, and renew a stale verifier.
 
         Returns none if everything is current, or a migration is pending.
         """
         if self.active_seal is not self.seal:
             return {}
-        changed = {}
+        records = {}
         for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH, JOIN_KEY_PATH):
             blob = self.barrier.get_plain(path)
             if blob is not None and not self.seal.is_current(blob):
                 with await self.seal.unwrap(blob) as plaintext:
-                    changed[path] = await _wrap_verified(self.seal, plaintext.reveal())
-        if RECOVERY_KEY_PATH in changed or self._read_current_verifier() is None:
-            changed |= await self.rebuild_verifier(self.barrier.keys.root_key(), changed.get(RECOVERY_KEY_PATH))
-        return changed
+                    records[path] = await _wrap_verified(self.seal, plaintext.reveal())
+        if RECOVERY_KEY_PATH in records or self._read_current_verifier() is None:
+            records |= await self.rebuild_verifier(self.barrier.keys.root_key(), records.get(RECOVERY_KEY_PATH))
+        return records
 
     def _read_current_verifier(self) -> bytes | None:
         blob, verifier = (self.barrier.get_plain(path) for path in (RECOVERY_KEY_PATH, RECOVERY_VERIFIER_PATH))
@@ -320,16 +328,16 @@ class RootKeyStore:
 
     def _select_active_seal(self) -> Seal | None:
         """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
-        stored, old_seal = self._read_seal_type(), self.old_seal
+        stored_type, old_seal = self._read_seal_type(), self.old_seal
         if (
             old_seal is not None
-            and old_seal.kind == stored
-            and (stored != self.seal.kind or self._is_wrapped_by_old_seal())
+            and old_seal.kind == stored_type
+            and (stored_type != self.seal.kind or self._is_wrapped_by_old_seal())
         ):
             return old_seal
-        if stored == self.seal.kind:
+        if stored_type == self.seal.kind:
             return self.seal
-        return ShamirSeal() if stored == ShamirSeal.kind else None
+        return ShamirSeal() if stored_type == ShamirSeal.kind else None
 
     def _is_wrapped_by_old_seal(self) -> bool:
         return self._old_seal_record is not None and self._old_seal_record == self.barrier.get_plain(ROOT_KEY_PATH)
@@ -362,19 +370,19 @@ class RootKeyStore:
 
 async def wrap_probe(seal: Seal) -> bytes:
     """Wrap a random value for `check_probe`, and verify the round trip. Raises SealError."""
-    return await _wrap_verified(seal, _PROBE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
+    return await _wrap_verified(seal, _PROBE_PURPOSE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
 
 
 async def check_probe(seal: Seal, probe: bytes) -> None:
     """Raise SealError unless `seal` unwraps a probe. A Shamir seal has no key of its own to check."""
     if seal.stores_keys:
-        await _unwrap_key(probe, _PROBE, seal)
+        await _unwrap_key(probe, _PROBE_PURPOSE, seal)
 
 
 async def _wrap_root(seal: Seal, root_key: bytes) -> dict[str, bytes]:
     return {
-        ROOT_KEY_PATH: await _wrap_verified(seal, _ROOT + root_key),
-        JOIN_KEY_PATH: await _wrap_verified(seal, _JOIN + derive_join_key(root_key).reveal()),
+        ROOT_KEY_PATH: await _wrap_verified(seal, _ROOT_PURPOSE + root_key),
+        JOIN_KEY_PATH: await _wrap_verified(seal, _JOIN_PURPOSE + derive_join_key(root_key).reveal()),
     }
 
 

@@ -21,10 +21,10 @@ def get_key_status(barrier: Barrier) -> dict[str, Any]:
     """Return the active key term, its install time and its number of encryptions. Raises Sealed."""
     with translate_errors():
         status = barrier.keyring.status()
-    installed = _EPOCH + timedelta(microseconds=round(status.installed * 1_000_000))
+    install_time = _EPOCH + timedelta(microseconds=round(status.installed * 1_000_000))
     return {
         "term": status.term,
-        "install_time": installed.strftime("%Y-%m-%dT%H:%M:%S.%f") + "000Z",
+        "install_time": install_time.strftime("%Y-%m-%dT%H:%M:%S.%f") + "000Z",
         "encryptions": status.encryptions,
     }
 

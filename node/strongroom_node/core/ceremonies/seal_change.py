@@ -27,16 +27,16 @@ from strongroom_storage.seal.progress import ShareCollector
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import check_share_length, combine_shares
 
-_NOTHING_STAGED: Final = (
+_NOTHING_STAGED_MESSAGE: Final = (
     "no new seal is staged on the active node: put its stanza into the configuration file of every node and reload"
     " them (SIGHUP)"
 )
-_NOT_STARTED: Final = "no seal change is in progress; a configuration reload or a failover cancels one"
-_SKIPPED: Final = (
+_NOT_STARTED_MESSAGE: Final = "no seal change is in progress; a configuration reload or a failover cancels one"
+_SKIPPED_NODES_WARNING: Final = (
     "These nodes were skipped: {nodes}. Give them the new seal's configuration. A Raft node that is stopped or sealed"
     " cannot receive the new keys: empty its storage directory and let it join again."
 )
-_UNCONFIRMED: Final = (
+_UNCONFIRMED_NODES_WARNING: Final = (
     "The seal is changed, but these nodes have not confirmed it; do not restart them until their log says"
     ' "staged seal adopted": {failures}'
 )
@@ -71,7 +71,7 @@ class SealChange:
 
     def get_status(self) -> dict[str, Any]:
         """Return the current and the staged seal, and the progress of the attempt."""
-        attempt, staged = self._attempt, self._staged.seal
+        attempt, staged_seal = self._attempt, self._staged.seal
         return {
             "started": attempt is not None,
             "nonce": "" if attempt is None else attempt.nonce,
@@ -79,8 +79,8 @@ class SealChange:
             "required": self._key_store.read_share_plan().threshold,
             "complete": False,
             "seal_type": self._key_store.seal.kind,
-            "new_seal_type": "" if staged is None else staged.kind,
-            "new_seal": repr(staged).strip("<>") if staged is not None and staged.stores_keys else "",
+            "new_seal_type": "" if staged_seal is None else staged_seal.kind,
+            "new_seal": repr(staged_seal).strip("<>") if staged_seal is not None and staged_seal.stores_keys else "",
             "skip_nodes": [] if attempt is None else sorted(attempt.skip_nodes),
         }
 
@@ -111,11 +111,11 @@ class SealChange:
         if self._attempt is not None:
             raise BadRequest("a seal change is already in progress")
         if seal is None:
-            raise BadRequest(_NOTHING_STAGED)
+            raise BadRequest(_NOTHING_STAGED_MESSAGE)
         if self._key_store.read_share_plan() == NO_PLAN:
             raise BadRequest("the cluster was initialized without recovery keys, so nothing can authorize this")
-        if unknown := skip_nodes - self._peers().keys():
-            raise BadRequest(f"skip_nodes: {min(unknown)!r} is not the id of a standby node")
+        if unknown_nodes := skip_nodes - self._peers().keys():
+            raise BadRequest(f"skip_nodes: {min(unknown_nodes)!r} is not the id of a standby node")
         attempt = _Attempt(seal, skip_nodes)
         await self._verify_seal_on_nodes(attempt)
         self._require_staged(attempt)
@@ -126,7 +126,7 @@ class SealChange:
     async def _submit_share(self, share: bytes, nonce: str) -> tuple[dict[str, Any], list[str]]:
         attempt = self._attempt
         if attempt is None:
-            raise BadRequest(_NOT_STARTED)
+            raise BadRequest(_NOT_STARTED_MESSAGE)
         if nonce != attempt.nonce:
             raise BadRequest("incorrect nonce supplied for this seal change")
         threshold = self._key_store.read_share_plan().threshold
@@ -148,7 +148,7 @@ class SealChange:
     async def _commit_change(self, attempt: _Attempt, combined_key: bytes) -> None:
         """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
         key_store, barrier = self._key_store, self._key_store.barrier
-        replaced = self._read_wrapped_keys()
+        old_wrapped_keys = self._read_wrapped_keys()
         with translate_errors("key verification failed, submit all keys again: "):
             root_key = barrier.keys.root_key()
             await key_store.authenticate_offline(combined_key)
@@ -160,7 +160,7 @@ class SealChange:
         self._require_staged(attempt)
         with translate_errors():
             # A snapshot restore, or a rekey under another leader, may have replaced the keys during the KMS calls.
-            if self._read_wrapped_keys() != replaced or not barrier.keys.is_root_key(root_key):
+            if self._read_wrapped_keys() != old_wrapped_keys or not barrier.keys.is_root_key(root_key):
                 raise Unavailable("the stored keys were replaced concurrently, so the seal was not changed")
             await barrier.put_plain(records)
         log.info("seal changed", before=key_store.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
@@ -183,9 +183,9 @@ class SealChange:
         """Wait until the other nodes have applied the change, and return warnings about those that have not."""
         warnings = []
         if failures := await send_to_peers(self._select_peers(attempt), ADOPT, attempt.seal.kind):
-            warnings.append(_UNCONFIRMED.format(failures="; ".join(failures)))
+            warnings.append(_UNCONFIRMED_NODES_WARNING.format(failures="; ".join(failures)))
         if attempt.skip_nodes:
-            warnings.append(_SKIPPED.format(nodes=", ".join(sorted(attempt.skip_nodes))))
+            warnings.append(_SKIPPED_NODES_WARNING.format(nodes=", ".join(sorted(attempt.skip_nodes))))
         return warnings
 
     def _select_peers(self, attempt: _Attempt) -> dict[str, Peer]:

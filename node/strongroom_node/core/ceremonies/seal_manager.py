@@ -97,12 +97,12 @@ class SealManager:
         """Whether this node is trying to join a cluster."""
         self.describe_self_init: Callable[[], dict[str, Any]] | None = None
         """Returns more fields for the seal status. It is set while the node initializes from its configuration."""
-        self._has_seal = asyncio.Event()
+        self._share_plan_known = asyncio.Event()
         """Set once the required shares are known, because this node was invited or initialized."""
         self._seal_tasks = LoopSupervisor()  # runs until the node stops or the seal changes
         self._staging_tasks = LoopSupervisor()  # runs until the node stops
         self._health_tasks = LoopSupervisor()  # runs while the node is unsealed
-        self.watch = SealHealthMonitor(seal, self.maintain_seal, clock)
+        self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, clock)
         self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, build_no_records, is_recovery=True)
@@ -137,7 +137,7 @@ class SealManager:
         await self.auto_unsealer.start(sleep)
 
     def stage_seal(self, seal: Seal | None) -> None:
-        """Stage the seal of a reloaded configuration, or none. Cancels a seal change: its keys were for another."""
+        """Stage the seal of a reloaded configuration, or none. Cancels a seal change, which was for another seal."""
         self.seal_change.reset()
         self.staged.replace(seal)
 
@@ -147,7 +147,7 @@ class SealManager:
         failure = self.auto_unsealer.failure
         if self.is_sealed and failure is not None:
             return self._clock() - failure.since
-        return self.watch.unreachable_seconds
+        return self.health_monitor.unreachable_seconds
 
     async def maintain_seal(self) -> None:
         """Commit a migration prepared on this node, and rewrap the stored keys with the seal's current key.
@@ -187,9 +187,9 @@ class SealManager:
             await self._wait_for_invitation()
         is_duplicate = self._share_unsealer.has_share(share)
         submission = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, migrate=body.migrate))
-        limit = JOIN_TIMEOUT_SECONDS if self._share_unsealer.is_invited else None
+        timeout_seconds = JOIN_TIMEOUT_SECONDS if self._share_unsealer.is_invited else None
         try:
-            async with asyncio.timeout(limit) as join_timeout:
+            async with asyncio.timeout(timeout_seconds) as join_timeout:
                 await submission
         except TimeoutError:
             if not join_timeout.expired():
@@ -258,7 +258,7 @@ class SealManager:
     async def _wait_for_invitation(self) -> None:
         try:
             async with asyncio.timeout(INVITATION_TIMEOUT_SECONDS):
-                await self._has_seal.wait()
+                await self._share_plan_known.wait()
         except TimeoutError:
             raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
 
@@ -268,7 +268,7 @@ class SealManager:
         init_request = await validate_init(body, self.key_store)
         await self._before_init()
         keys = await generate_keys(init_request, self.key_store)
-        self._has_seal.set()
+        self._share_plan_known.set()
         log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.plan.shares)
         token, warnings = "", list(init_request.warnings)
         try:
@@ -294,7 +294,7 @@ class SealManager:
 
     async def _accept_invitation(self, invited_node: InvitedNode) -> None:
         root_key = await self._share_unsealer.accept_invitation(invited_node)
-        self._has_seal.set()
+        self._share_plan_known.set()
         if root_key is not None:
             await self._unseal_barrier(root_key)
 
@@ -325,9 +325,9 @@ class SealManager:
         await self._health_tasks.stop()
         await self._seal_tasks.stop()
         self._seal_tasks.start("seal", seal.run)
-        self.watch = SealHealthMonitor(seal, self.maintain_seal, self._clock)
+        self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, self._clock)
         if self.has_recovery_keys and not self.is_sealed:
-            self._health_tasks.start("seal watch", self.watch.run)
+            self._health_tasks.start("seal watch", self.health_monitor.run)
 
     async def _shut_down(self) -> None:
         await self._seal_tasks.stop()
@@ -351,7 +351,7 @@ class SealManager:
             raise
         self.auto_unsealer.mark_unsealed()
         if self.has_recovery_keys:
-            self._health_tasks.start("seal watch", self.watch.run)
+            self._health_tasks.start("seal watch", self.health_monitor.run)
         log.info("unsealed")
 
     def _reset_ceremonies(self) -> None:

@@ -25,16 +25,16 @@ ADOPT: Final = "seal-adopt"
 REQUEST_KINDS: Final = frozenset({CHECK, ADOPT})
 
 PEER_TIMEOUT_SECONDS: Final = 20.0
-"""Enough for a few KMS calls; two rounds still fit into the 60 seconds after which clients give up."""
+"""Enough for a few KMS calls; two rounds still fit into the 60 seconds after which clients time out."""
 
-_SEAL_TYPE: Final = "seal"
-_RESULT: Final = "result"
-_OK: Final = "ok"
+_SEAL_TYPE_FIELD: Final = "seal"
+_RESULT_FIELD: Final = "result"
+_RESULT_OK: Final = "ok"
 _REASON_BYTES_MAX: Final = 512
 
 
 class Peer(NamedTuple):
-    """Another node. Messages give its API address too, because its id may be a generated UUID."""
+    """Another node. Messages include its API address too, because its id may be a generated UUID."""
 
     api_address: str
     send: Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
@@ -48,13 +48,13 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
         peer = peers[node_id]
         name = f"{node_id} at {peer.api_address}" if peer.api_address else node_id
         try:
-            response = await peer.send({KIND: kind, _SEAL_TYPE: seal_type}, probe, PEER_TIMEOUT_SECONDS)
+            response = await peer.send({KIND: kind, _SEAL_TYPE_FIELD: seal_type}, probe, PEER_TIMEOUT_SECONDS)
         except (ForwardRejected, ForwardOutcomeUnknown):
             response = ForwardedResponse({}, b"")
-        if _RESULT not in response.header:
+        if _RESULT_FIELD not in response.header:
             return f"{name}: unreachable, sealed or of an older version"
         reason = response.payload[:_REASON_BYTES_MAX].decode(errors="replace")
-        return "" if response.header[_RESULT] == _OK else f"{name}: {reason}"
+        return "" if response.header[_RESULT_FIELD] == _RESULT_OK else f"{name}: {reason}"
 
     return [failure for failure in await asyncio.gather(*map(send, sorted(peers))) if failure]
 
@@ -72,17 +72,17 @@ async def handle_peer_request(
             reason = "" if await key_store.is_wrapped_by(key_store.seal) else "its seal does not unwrap the stored keys"
     except (StorageError, RequestError) as error:
         reason = str(error) or type(error).__name__
-    return ForwardedResponse({_RESULT: "failed" if reason else _OK}, reason.encode())
+    return ForwardedResponse({_RESULT_FIELD: "failed" if reason else _RESULT_OK}, reason.encode())
 
 
 async def _find_seal_problem(request: ForwardedRequest, key_store: RootKeyStore, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or key_store.seal  # a node that restarted with the new configuration has nothing staged
-    not_reloaded = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"
-    if seal.kind != request.header.get(_SEAL_TYPE):
-        return f'its seal is "{seal.kind}"{not_reloaded}'
+    reload_hint = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"
+    if seal.kind != request.header.get(_SEAL_TYPE_FIELD):
+        return f'its seal is "{seal.kind}"{reload_hint}'
     try:
         await check_probe(seal, request.payload)
     except StorageError as error:
-        return f"its seal does not unwrap what the new seal wrapped: {error}{not_reloaded}"
+        return f"its seal does not unwrap what the new seal wrapped: {error}{reload_hint}"
     return ""

@@ -16,24 +16,24 @@ from strongroom_storage.seal.errors import SealError, SealUnavailable
 from strongroom_storage.seal.protocol import Seal
 
 POLL_INTERVAL_SECONDS: Final = 10.0
-"""For a node that missed the active node's notification. A poll calls the KMS only if there is something new to try."""
+"""Polling covers a missed notification from the active node. It calls the KMS only for an untested seal or record."""
 
 log = structlog.get_logger("core")
 
 
 class StagedSeal:
-    """Holds at most one staged seal. `use` switches the node to a seal, and runs with the ceremony lock held."""
+    """Holds at most one staged seal. `use_seal` switches the node to a seal, and runs with the ceremony lock held."""
 
-    def __init__(self, key_store: RootKeyStore, use: Callable[[Seal], Awaitable[None]]) -> None:
+    def __init__(self, key_store: RootKeyStore, use_seal: Callable[[Seal], Awaitable[None]]) -> None:
         self.seal: Seal | None = None
         self._key_store = key_store
-        self._use = use
-        self._foreign_record: bytes | None = None  # a stored root key that is known not to be under the staged seal
+        self._use_seal = use_seal
+        self._mismatched_record: bytes | None = None  # a stored root key that is known not to be wrapped by this seal
         self._changed = asyncio.Event()
 
     def replace(self, seal: Seal | None) -> None:
         """Stage a seal in place of the previous one; None stages nothing."""
-        self.seal, self._foreign_record = seal, None
+        self.seal, self._mismatched_record = seal, None
         self._changed.set()
 
     async def run(self) -> None:
@@ -50,12 +50,12 @@ class StagedSeal:
                 await tasks.stop()
 
     async def adopt_if_current(self) -> None:
-        """Adopt the staged seal if the stored keys are under it. Raises SealUnavailable or SealRefused."""
+        """Adopt the staged seal if it has wrapped the stored keys. Raises SealUnavailable or SealRefused."""
         seal, key_store = self.seal, self._key_store
         record = key_store.barrier.get_plain(ROOT_KEY_PATH)
-        if seal is None or record in (None, self._foreign_record):
+        if seal is None or record in (None, self._mismatched_record):
             return
-        health = await seal.health()  # also refreshes the seal's knowledge of its current key
+        health = await seal.health()  # also refreshes the seal's cached current key
         if not health.is_healthy:
             raise SealUnavailable(health.reason)
         is_current = await key_store.is_wrapped_by(seal)
@@ -66,7 +66,7 @@ class StagedSeal:
             if is_current:
                 await self.adopt(seal)
             else:
-                self._foreign_record = record
+                self._mismatched_record = record
 
         await key_store.run_exclusive(adopt_if_unchanged)
 
@@ -74,7 +74,7 @@ class StagedSeal:
         """Switch to a seal that has wrapped the stored keys. Call with the ceremony lock held."""
         if self.seal is seal:
             self.replace(None)
-        await self._use(seal)
+        await self._use_seal(seal)
         log.info("staged seal adopted", kind=seal.kind, seal=repr(seal))
 
     async def _poll_adoption(self) -> None:

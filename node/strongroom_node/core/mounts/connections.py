@@ -21,14 +21,14 @@ from strongroom_storage.errors import StorageError
 QUEUED_MAX: Final = 256
 """Maximum requests queued for one system. A database creates hundreds of accounts a second, so none waits long."""
 
-SLOW_SECONDS: Final = 1.0
+SLOW_RESPONSE_SECONDS: Final = 1.0
 """A response that takes longer marks a system as "slow". Most changes take a few milliseconds."""
 
 PROBE_TIMEOUT_SECONDS: Final = 10.0
 """How long other requests are rejected while one request probes an unreachable system."""
 
 ERROR_CHARACTERS_MAX: Final = 512
-_MILLISECONDS: Final = 1000.0
+_MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
 @renamed_members(asking="track_call", waiting="track_waiting")
@@ -107,7 +107,9 @@ class ExternalSystem:
             self._record_response("ok")
             raise
         else:
-            self._record_response("slow" if _measure_elapsed_ms(started_at) > SLOW_SECONDS * _MILLISECONDS else "ok")
+            self._record_response(
+                "slow" if _measure_elapsed_ms(started_at) > SLOW_RESPONSE_SECONDS * _MILLISECONDS_PER_SECOND else "ok"
+            )
         finally:
             self._metrics.summary("connections.change", operation=operation, **self._labels).observe(
                 _measure_elapsed_ms(started_at)
@@ -190,4 +192,4 @@ def _describe_error(error: Exception) -> str:
 
 
 def _measure_elapsed_ms(started_at: float) -> float:
-    return (time.perf_counter() - started_at) * _MILLISECONDS
+    return (time.perf_counter() - started_at) * _MILLISECONDS_PER_SECOND

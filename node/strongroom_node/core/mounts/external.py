@@ -22,10 +22,12 @@ RESERVED_NAMES: Final = frozenset({"cubbyhole", "identity", "plugin", "system", 
 VERSIONS_MAX: Final = 100
 """Versions of one plugin, which share a record."""
 
-_FORMAT: Final = 4
-_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
+_REQUIRED_FORMAT: Final = 4
+_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 _IDENTIFIERS: Final = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
-_VERSION: Final = re.compile(rf"v?([0-9]{{1,18}}(?:\.[0-9]{{1,18}}){{0,2}})(-{_IDENTIFIERS})?(\+{_IDENTIFIERS})?")
+_VERSION_PATTERN: Final = re.compile(
+    rf"v?([0-9]{{1,18}}(?:\.[0-9]{{1,18}}){{0,2}})(-{_IDENTIFIERS})?(\+{_IDENTIFIERS})?"
+)
 
 
 class Executable(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -56,14 +58,14 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 def is_valid_name(name: str) -> bool:
     """Return whether a plugin may have this name, which becomes part of storage keys and mount accessors."""
-    return _NAME.fullmatch(name) is not None
+    return _NAME_PATTERN.fullmatch(name) is not None
 
 
 def normalize_version(text: str) -> str:
-    """Return a semantic version in Vault's form, such as `v1.2.0` for `1.2`. "" stays. Raises BadRequest."""
+    """Return a semantic version in Vault's form, such as `v1.2.0` for `1.2`. "" is unchanged. Raises BadRequest."""
     if not text:
         return ""
-    match = _VERSION.fullmatch(text[:257])
+    match = _VERSION_PATTERN.fullmatch(text[:257])
     if match is None or len(text) > 256:
         raise BadRequest(f'version "{text[:64]}" is not a valid semantic version: malformed version: {text[:64]}')
     numbers = [*map(int, match[1].split(".")), 0, 0][:3]
@@ -93,7 +95,7 @@ def _build_missing_error(name: str, version: str) -> BadRequest:
 class ExternalCatalog:
     """The cluster's external plugins as one namespace sees them. Implements `sdk.external_plugins.ExternalPlugins`.
 
-    A plugin runs with the node's identity, so a tenant sees only the plugins that an operator has opened to it.
+    A plugin runs with the node's identity, so a tenant sees only the plugins that an operator has allowed for it.
     """
 
     def __init__(self, view: StorageView, namespace: Namespace, host: PluginHost) -> None:
@@ -113,7 +115,7 @@ class ExternalCatalog:
         names = self._view.list_page(f"{kind}/")
         return {name: registration for name in names if (registration := self.get(kind, name)) is not None}
 
-    def select_version(self, kind: str, name: str, requested: str, *, has_builtin: bool) -> str | None:
+    def select_version(self, kind: str, name: str, requested_version: str, *, has_builtin: bool) -> str | None:
         """Return the version to store with a new mount or connection, or None if no external plugin serves it.
 
         Without a requested version, a pin comes first, then the unversioned plugin, the built-in one, and the latest.
@@ -122,10 +124,10 @@ class ExternalCatalog:
         registration = self.get(kind, name)
         if registration is None:
             return None
-        if is_builtin_version(requested) and has_builtin:
+        if is_builtin_version(requested_version) and has_builtin:
             return None
-        if requested:
-            version = normalize_version(requested)
+        if requested_version:
+            version = normalize_version(requested_version)
             if version not in registration.versions:
                 raise _build_missing_error(name, version)
             return version
@@ -171,7 +173,7 @@ class ExternalCatalog:
         if not registration.versions:
             tx.delete(key)
             return
-        if not self._view.is_format_readable(_FORMAT):
+        if not self._view.is_format_readable(_REQUIRED_FORMAT):
             raise BadRequest(
                 "external plugins need storage format 4, which not all nodes of this cluster support yet: "
                 "upgrade them first"
@@ -186,11 +188,13 @@ class ExternalCatalog:
         """Add or replace one version of a plugin. None leaves `allowed_namespaces` unchanged."""
         executable = Executable(command=binary.command, sha256=binary.sha256, args=binary.args, env=binary.env)
 
-        def add_version(before: Registration) -> Registration:
+        def add_version(registration: Registration) -> Registration:
             return Registration(
-                versions={**before.versions, binary.version: executable},
-                pinned_version=before.pinned_version,
-                allowed_namespaces=before.allowed_namespaces if allowed_namespaces is None else allowed_namespaces,
+                versions={**registration.versions, binary.version: executable},
+                pinned_version=registration.pinned_version,
+                allowed_namespaces=registration.allowed_namespaces
+                if allowed_namespaces is None
+                else allowed_namespaces,
             )
 
         await self.update(binary.kind, binary.name, add_version)

@@ -43,16 +43,16 @@ class PeriodicRunner:
             await self.run_hooks()
 
     async def run_hooks(self) -> float:
-        """Run the hook of every untainted mount once. Return when one has work next: 0 for soon, infinity for never."""
-        started = []
+        """Run the hook of every untainted mount once. Return the next due time: 0 for soon, infinity for never."""
+        started_tasks = []
         async with asyncio.TaskGroup() as hook_tasks:
             for path in list(self._mounts.all()):
                 mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
                 if mount is not None and not mount.tainted:
                     hook_task = hook_tasks.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
-                    started.append(hook_task)
+                    started_tasks.append(hook_task)
                     await asyncio.wait([hook_task], timeout=HOOK_WAIT_SECONDS)
-        return min((hook_task.result() for hook_task in started), default=math.inf)
+        return min((hook_task.result() for hook_task in started_tasks), default=math.inf)
 
     async def _run_mount_hook(self, mount: Mount) -> float:
         try:

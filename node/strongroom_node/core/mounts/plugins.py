@@ -52,11 +52,11 @@ class PluginCatalog:
         self._registered[engine_type.name, engine_type.is_auth] = engine_type
 
     def clear(self) -> None:
-        """Unregister all types. They refer back to their namespace, which is then freed without a collection."""
+        """Unregister all types. This breaks a reference cycle, so the namespace is freed without the GC."""
         self._registered.clear()
 
     def find_mount_type(self, mount: Mount) -> EngineType:
-        """Return a mount's type. That of an external mount exists even while its plugin is not in the catalog."""
+        """Return a mount's type. An external mount has one even while its plugin is not in the catalog."""
         if not mount.is_external:
             return self.find_type(mount.type, is_auth=mount.is_auth)
         return declare_backend(mount.type, is_auth=mount.is_auth, host=self.external.host, find_binary=self.find_binary)

@@ -10,10 +10,10 @@ _ALWAYS_ALLOWED: Final = (WARNING_HEADER, APPROVAL_HEADER, "Last-Modified")
 
 def filter_response_headers(response: Response, route: Route) -> None:
     """Remove the headers that neither the mount's configuration nor its engine type allows."""
-    allowed = (*_ALWAYS_ALLOWED, *route.type.response_headers, *route.mount.config.allowed_response_headers)
-    names = {name.lower() for name in allowed}
+    allowed_headers = (*_ALWAYS_ALLOWED, *route.type.response_headers, *route.mount.config.allowed_response_headers)
+    allowed_names = {name.lower() for name in allowed_headers}
     headers = response.headers
     if (raw := response.raw) is not None and raw.headers:
         headers = {**raw.headers, **headers}
         response.raw = EncodedResponse(raw.status, raw.body, raw.content_type)
-    response.headers = {name: value for name, value in headers.items() if name.lower() in names}
+    response.headers = {name: value for name, value in headers.items() if name.lower() in allowed_names}

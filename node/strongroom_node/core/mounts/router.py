@@ -47,11 +47,11 @@ class Route:
         """Precompute `has_external_systems`."""
         self.has_external_systems = self.type.has_external_systems
 
-    def match(self, relative: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
+    def match(self, relative_path: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
         """Find the declaration of a path below the mount, and the fields that the path captures."""
         if self.mount.config.trim_request_trailing_slashes:
-            relative = trim_trailing_slash(relative, operation)
-        return self.table.match(relative, operation)
+            relative_path = trim_trailing_slash(relative_path, operation)
+        return self.table.match(relative_path, operation)
 
     def canonicalize_path(self, path: str) -> str:
         """Return the canonical path that a request for this path has after routing."""
@@ -71,12 +71,12 @@ class Route:
         match = self.match(full_path[len(self.mount.path) :], operation)
         if match is None:
             return Where.USUAL
-        path, names = match
+        path, captures = match
         if path.writes is None:
             return path.where
         named_path = self.names.get(id(path))
         try:
-            will_write = path.writes(self.engine, names if named_path is None else named_path.read(names))
+            will_write = path.writes(self.engine, captures if named_path is None else named_path.read(captures))
         except StorageError:
             return path.where  # the handler will hit the same error, after authorization
         return Where.USUAL if will_write else path.where

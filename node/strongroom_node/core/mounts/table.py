@@ -16,7 +16,9 @@ from strongroom_storage.view import DecodedRecord, StorageView
 PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 """Paths that no operator may mount on, unmount or move."""
 
-_NAMESPACE_CLASH = "path is already in use by the namespace {}/; a mount cannot be created in or moved to another one"
+_NAMESPACE_CONFLICT_MESSAGE = (
+    "path is already in use by the namespace {}/; a mount cannot be created in or moved to another one"
+)
 
 _STORAGE_PREFIXES = ("mounts/", "auth/")
 
@@ -143,7 +145,7 @@ class MountTable:
         self.require_free_in(tx, mount.path, mount.uuid)
         name = mount.path.partition("/")[0]
         if self._child_names is not None and name.isascii() and tx.at(self._child_names).get(name) is not None:
-            raise BadRequest(_NAMESPACE_CLASH.format(name))
+            raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(name))
         tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
     def require_free_in(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
@@ -161,11 +163,11 @@ class MountTable:
             tx.delete(_build_storage_key(mount))
         await tx.commit()
 
-    async def move_to_trash(self, tainted: Mount, entry: TrashedMount) -> None:
+    async def move_to_trash(self, tainted_mount: Mount, entry: TrashedMount) -> None:
         """Replace the entry of a mount without leases by one in the trash. Raises BadRequest if it has changed."""
         with self._view.transaction() as tx:
-            self._require_unchanged(tx, tainted)
-            tx.delete(_build_storage_key(tainted))
+            self._require_unchanged(tx, tainted_mount)
+            tx.delete(_build_storage_key(tainted_mount))
             self.trash.put(tx, entry)
         await tx.commit()
 
@@ -180,7 +182,7 @@ class MountTable:
         """Raise BadRequest if a mount exists at, above or below `path`, or if it leads into a namespace."""
         _require_free_path(path, self.all())
         if self.is_in_child_namespace(path):
-            raise BadRequest(_NAMESPACE_CLASH.format(path.partition("/")[0]))
+            raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(path.partition("/")[0]))
 
     def is_in_child_namespace(self, path: str) -> bool:
         """Return whether the first segment of a path is the name of a child namespace."""
@@ -189,9 +191,9 @@ class MountTable:
 
 
 def _require_free_path(path: str, paths: Iterable[str]) -> None:
-    for existing in paths:
-        if existing.startswith(path) or path.startswith(existing):
-            raise BadRequest(f"path is already in use at {existing.removeprefix('auth/')}")
+    for existing_path in paths:
+        if existing_path.startswith(path) or path.startswith(existing_path):
+            raise BadRequest(f"path is already in use at {existing_path.removeprefix('auth/')}")
 
 
 def build_no_route_error(path: str) -> NotFound:

@@ -29,7 +29,7 @@ _decode_entry = msgspec.msgpack.Decoder(TrashedMount).decode
 
 
 class MountTrash:
-    """The entries of the trash. `MountTable` adds and takes them in the transaction that changes the table."""
+    """The entries of the trash. `MountTable` adds and removes them in the transaction that changes the table."""
 
     def __init__(self, open_view: Callable[[str], StorageView]) -> None:
         self._open_view = open_view

@@ -43,15 +43,15 @@ class Acceptor:
     """A listener's accept loop, and the pending connections that are not yet a `HTTPConnection`."""
 
     def __init__(
-        self, listener: "Listener", bound: Sequence[socket.socket], dispatch: DispatchConnection | None = None
+        self, listener: "Listener", server_sockets: Sequence[socket.socket], dispatch: DispatchConnection | None = None
     ) -> None:
-        """Accept on the non-blocking sockets in `bound`. Without any, `adopt_connection` supplies connections."""
+        """Accept on the non-blocking `server_sockets`. Without any, `adopt_connection` supplies connections."""
         self._listener = listener
-        self._sockets = bound
+        self._sockets = server_sockets
         self._dispatch = dispatch
         self._tasks: dict[asyncio.Task[None], None] = {}
         """Pending connections, in order of arrival."""
-        for server_socket in bound:
+        for server_socket in server_sockets:
             self._watch_socket(server_socket)
 
     @property
@@ -67,32 +67,32 @@ class Acceptor:
 
     def close(self) -> None:
         """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
-        for bound in self._sockets:
-            if bound.fileno() >= 0:
-                self._listener.loop.remove_reader(bound.fileno())
-                self._accept_batch(bound)
-                bound.close()
+        for server_socket in self._sockets:
+            if server_socket.fileno() >= 0:
+                self._listener.loop.remove_reader(server_socket.fileno())
+                self._accept_batch(server_socket)
+                server_socket.close()
 
     def cancel_pending(self) -> None:
         """Cancel the connections that still await a PROXY header or a TLS handshake."""
         for task in self._tasks:
             task.cancel()
 
-    def _watch_socket(self, bound: socket.socket) -> None:
-        if bound.fileno() >= 0:
-            self._listener.loop.add_reader(bound.fileno(), self._accept_batch, bound)
+    def _watch_socket(self, server_socket: socket.socket) -> None:
+        if server_socket.fileno() >= 0:
+            self._listener.loop.add_reader(server_socket.fileno(), self._accept_batch, server_socket)
 
-    def _accept_batch(self, bound: socket.socket) -> None:
+    def _accept_batch(self, server_socket: socket.socket) -> None:
         """Accept queued connections, in a limited batch so that other work is not starved."""
         for _ in range(_ACCEPT_BATCH_MAX):
             try:
-                client, address = bound.accept()
+                client, address = server_socket.accept()
             except (BlockingIOError, ConnectionAbortedError):
                 return
             except OSError as error:  # out of file descriptors: wait until some are released
                 _log.warning("accept failed", error=error.strerror)
-                self._listener.loop.remove_reader(bound.fileno())
-                self._listener.loop.call_later(_ACCEPT_BACKOFF_SECONDS, self._watch_socket, bound)
+                self._listener.loop.remove_reader(server_socket.fileno())
+                self._listener.loop.call_later(_ACCEPT_BACKOFF_SECONDS, self._watch_socket, server_socket)
                 return
             client.setblocking(False)
             self._dispatch_client(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
@@ -101,10 +101,10 @@ class Acceptor:
         if self._listener.settings.proxy_protocol is None:
             if not self._offer_to_worker(client, peer):
                 self.adopt_connection(client, peer)
-        elif (trusted := self._listener.trusts_proxy(peer[0])) is None:
+        elif (is_trusted := self._listener.trusts_proxy(peer[0])) is None:
             client.close()
         else:
-            self._start_pending(client, peer, self._serve_proxied(client, peer, trusted=trusted))
+            self._start_pending(client, peer, self._serve_proxied(client, peer, is_trusted=is_trusted))
 
     def adopt_connection(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
@@ -118,9 +118,9 @@ class Acceptor:
             self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
         )
         if len(self._tasks) >= pending_max and self._listener.needs_handshake:
-            oldest = next(iter(self._tasks))  # the oldest pending connection
-            del self._tasks[oldest]
-            oldest.cancel()
+            oldest_task = next(iter(self._tasks))
+            del self._tasks[oldest_task]
+            oldest_task.cancel()
         task = self._listener.loop.create_task(self._run_or_close(client, peer, coroutine))
         self._tasks[task] = None
         task.add_done_callback(self._on_pending_done)
@@ -134,17 +134,17 @@ class Acceptor:
             await coroutine
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
             # Port checks abort the handshake, so log those errors only at debug level.
-            emit = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
-            emit("client connection rejected", reason=type(error).__name__, remote_address=peer[0])
+            log_event = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
+            log_event("client connection rejected", reason=type(error).__name__, remote_address=peer[0])
             client.close()
         except asyncio.CancelledError:
             client.close()
             raise
 
-    async def _serve_proxied(self, client: socket.socket, peer: Peer, *, trusted: bool) -> None:
+    async def _serve_proxied(self, client: socket.socket, peer: Peer, *, is_trusted: bool) -> None:
         async with asyncio.timeout(self._listener.settings.timeouts.proxy_header or None):
             source = await self._read_proxy_header(client)
-        if source is not None and trusted:
+        if source is not None and is_trusted:
             peer = source
         if not self._offer_to_worker(client, peer):
             await self._serve(client, peer)

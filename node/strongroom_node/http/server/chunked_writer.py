@@ -64,25 +64,25 @@ async def _write_chunks(
     transport, loop = connection.transport, listener.loop
     transfer_rate = TransferRate(loop.time(), listener.settings.timeouts.write)
     try:
-        start = (
+        head_bytes = (
             serialize_head(
                 response, listener.static_headers[response.status], listener.date(), should_close=should_close
             )
             + framing
         )
         if head.method == "HEAD":
-            transport.write(start)
+            transport.write(head_bytes)
             return
-        transport.write(start + _frame_chunk(response.body, chunked=chunked))
-        remaining = aiter(chunks)
+        transport.write(head_bytes + _frame_chunk(response.body, chunked=chunked))
+        remaining_chunks = aiter(chunks)
         while True:
             connection.deadline = transfer_rate.deadline(loop.time())
-            while connection.stalled is not None and connection.state is not states.DISCONNECTED:
-                await connection.stalled.wait()
+            while connection.write_pause is not None and connection.state is not states.DISCONNECTED:
+                await connection.write_pause.wait()
             _require_connected_client(connection)
             transfer_rate.pause(loop.time())
             connection.deadline = loop.time() + CHUNK_TIMEOUT_SECONDS
-            chunk = await anext(remaining, None)
+            chunk = await anext(remaining_chunks, None)
             transfer_rate.resume(loop.time())
             _require_connected_client(connection)
             if chunk is None or (not chunk and listener.is_draining):
@@ -103,9 +103,9 @@ def _require_connected_client(connection: "HTTPConnection") -> None:
 
 def _reset_connection(transport: Any) -> None:
     """Abort with a TCP reset, because an HTTP/1.0 client would take a normal close as the end of the body."""
-    handle = transport.get_extra_info("socket")
-    if handle is not None and handle.family != socket.AF_UNIX:
-        handle.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+    client_socket = transport.get_extra_info("socket")
+    if client_socket is not None and client_socket.family != socket.AF_UNIX:
+        client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
     transport.abort()
 
 

@@ -49,11 +49,11 @@ def _open_library() -> ctypes.CDLL | None:
 _library: Final = _open_library()
 
 
-def _verify_certificate(verification: int | None, _argument: int | None) -> int:
+def _verify_certificate(store_context: int | None, _argument: int | None) -> int:
     """Replace OpenSSL's certificate verification. Returning 1 continues the handshake."""
     if _library is None:
         return 0
-    certificate = _library.X509_STORE_CTX_get0_cert(verification)
+    certificate = _library.X509_STORE_CTX_get0_cert(store_context)
     der = ctypes.create_string_buffer(_library.i2d_X509(certificate, None))
     _library.i2d_X509(certificate, ctypes.byref(ctypes.c_void_p(ctypes.addressof(der))))
     return int(has_cheap_public_key(der.raw))

@@ -18,9 +18,9 @@ from strongroom_node.sdk.response import ChunkedBody, EncodedResponse
 if TYPE_CHECKING:
     from strongroom_node.http.server.listener import Listener
 
-_CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
-_BODY_TRUNCATED: Final = "the request body is truncated"
-_READ_TIMEOUT: Final = "the request did not arrive in time"
+_CONTINUE_RESPONSE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
+_BODY_TRUNCATED_MESSAGE: Final = "the request body is truncated"
+_READ_TIMEOUT_MESSAGE: Final = "the request did not arrive in time"
 _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may pipeline ahead of its responses before reading pauses."""
 
@@ -41,23 +41,23 @@ class HTTPConnection(asyncio.Protocol):
     """
 
     __slots__ = (
-        "_is_paused",
+        "_is_reading_paused",
         "_listener",
         "_messages",
         "_reserved_bytes",
         "_resume_handle",
         "_task",
-        "_unsent",
+        "_unsent_response",
         "_upload",
         "certificates",
         "deadline",
-        "has_ended",
         "has_received_data",
+        "has_received_eof",
+        "last_active_at",
         "peer",
-        "since",
-        "stalled",
         "state",
         "transport",
+        "write_pause",
     )
 
     def __init__(self, listener: "Listener") -> None:
@@ -68,18 +68,18 @@ class HTTPConnection(asyncio.Protocol):
         self._upload: IncomingUpload | None = None
         self._task: asyncio.Task[None] | None = None  # produces the response; outlives the client
         self._resume_handle: asyncio.Handle | None = None  # resumes after yielding to other connections
-        self._unsent = b""
-        self._is_paused = False
+        self._unsent_response = b""
+        self._is_reading_paused = False
         self.transport: Any = None
-        self.stalled: asyncio.Event | None = None
+        self.write_pause: asyncio.Event | None = None
         """Present while writing is paused. The event is set when the client resumes reading or disconnects."""
-        self.has_ended = False
+        self.has_received_eof = False
         """Whether the client has closed its sending side. It may still read."""
         self.peer: tuple[str, int] = ("", 0)
         self.certificates: tuple[bytes, ...] = ()
         self.deadline = 0.0
         """When the listener times out this connection, in seconds of the loop's clock; 0 means never."""
-        self.since = 0.0
+        self.last_active_at = 0.0
         """When the connection was opened, or last had a request or a response."""
         self.has_received_data = False
 
@@ -89,8 +89,8 @@ class HTTPConnection(asyncio.Protocol):
         """Register with the listener, or abort if there are too many connections."""
         self.transport = transport
         if not self.peer[0]:
-            name = transport.get_extra_info("peername")
-            self.peer = (name[0], name[1]) if isinstance(name, tuple) else ("", 0)
+            peer_name = transport.get_extra_info("peername")
+            self.peer = (peer_name[0], peer_name[1]) if isinstance(peer_name, tuple) else ("", 0)
         self.certificates = get_peer_certificates(transport.get_extra_info("ssl_object"))
         if not self._listener.register_connection(self):
             self.state = states.CLOSED[self.state]
@@ -106,34 +106,34 @@ class HTTPConnection(asyncio.Protocol):
             self._release_body()
         if self._upload is not None:
             self._upload.fail(WireError(400, "the connection was closed before the request was complete"))
-        if self.stalled is not None:
-            self.stalled.set()
+        if self.write_pause is not None:
+            self.write_pause.set()
         self._release_waiting_work()
         if self._task is None:
             self._listener.unregister_connection(self)
 
     def pause_writing(self) -> None:
         """Apply backpressure: handle no more requests until the client reads its responses."""
-        self.stalled = self.stalled or asyncio.Event()
+        self.write_pause = self.write_pause or asyncio.Event()
         self._set_deadline(self._listener.settings.timeouts.write)
 
     def resume_writing(self) -> None:
         """Resume handling requests."""
-        if self.stalled is not None:
-            self.stalled.set()
-            self.stalled = None
+        if self.write_pause is not None:
+            self.write_pause.set()
+            self.write_pause = None
         if self._task is None and self.state is not states.LINGERING:
             self._set_deadline(self._listener.settings.timeouts.idle)
             self._handle_requests()
 
     def eof_received(self) -> bool:
         """Stay open to send the pending responses after a half-close, except with TLS, which does not support it."""
-        self.has_ended = True
+        self.has_received_eof = True
         self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._resume_handle is None:
-            self._upload.fail(WireError(400, _BODY_TRUNCATED))
+            self._upload.fail(WireError(400, _BODY_TRUNCATED_MESSAGE))
         self._release_waiting_work()
-        is_busy = self._task is not None or self._resume_handle is not None or self.stalled is not None
+        is_busy = self._task is not None or self._resume_handle is not None or self.write_pause is not None
         return is_busy and self.state is not states.LINGERING and self.transport.get_extra_info("sslcontext") is None
 
     def _release_waiting_work(self) -> None:
@@ -148,7 +148,7 @@ class HTTPConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Buffer and process incoming bytes."""
-        if self._unsent:
+        if self._unsent_response:
             self.flush()  # the client is pipelining: preserve the order of responses
         if self.state >= states.RELAYING:
             return
@@ -175,7 +175,7 @@ class HTTPConnection(asyncio.Protocol):
         messages, settings = self._messages, self._listener.settings
         try:
             for _ in range(_RESPONSES_PER_ITERATION):
-                if self.state > states.BODY or self.stalled is not None:
+                if self.state > states.BODY or self.write_pause is not None:
                     break
                 head = messages.read_message(settings.head_bytes_max, settings.request_bytes_max)
                 if head is None:
@@ -186,9 +186,14 @@ class HTTPConnection(asyncio.Protocol):
                 self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
         except WireError as error:
             self._reject_request(error)
-        if self.has_ended and self.state <= states.BODY and self._resume_handle is None and self.stalled is None:
+        if (
+            self.has_received_eof
+            and self.state <= states.BODY
+            and self._resume_handle is None
+            and self.write_pause is None
+        ):
             self.close()
-        if messages.buffered_bytes or self._is_paused or self._upload is not None:
+        if messages.buffered_bytes or self._is_reading_paused or self._upload is not None:
             self._update_flow_control()
 
     def _set_read_deadline(self) -> None:
@@ -204,30 +209,30 @@ class HTTPConnection(asyncio.Protocol):
             self.has_received_data = True
             self._set_deadline(timeouts.body)
             if messages.awaits_continue:
-                self.transport.write(_CONTINUE)
+                self.transport.write(_CONTINUE_RESPONSE)
         if messages.buffered_bytes:
             self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
 
     def _update_flow_control(self) -> None:
         """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
-        read_ahead_max = _READ_AHEAD_BYTES_LOW if self._is_paused else _READ_AHEAD_BYTES_MAX
+        read_ahead_max = _READ_AHEAD_BYTES_LOW if self._is_reading_paused else _READ_AHEAD_BYTES_MAX
         if (
             self.state >= states.RELAYING
-            or self._is_paused == (self.buffered_bytes > read_ahead_max)
+            or self._is_reading_paused == (self.buffered_bytes > read_ahead_max)
             or self.transport.is_closing()
         ):
             return
-        self._is_paused = not self._is_paused
-        self.transport.pause_reading() if self._is_paused else self.transport.resume_reading()
+        self._is_reading_paused = not self._is_reading_paused
+        self.transport.pause_reading() if self._is_reading_paused else self.transport.resume_reading()
         if (upload := self._upload) is not None:
             now = self._listener.loop.time()
-            upload.transfer_rate.pause(now) if self._is_paused else upload.transfer_rate.resume(now)
+            upload.transfer_rate.pause(now) if self._is_reading_paused else upload.transfer_rate.resume(now)
             self.deadline = upload.transfer_rate.deadline(now)
 
     def _send_continue(self) -> None:
         """Send `100 Continue` for an upload, unless its body has already started to arrive."""
         if self.state is states.UPLOADING and not self.buffered_bytes:
-            self.transport.write(_CONTINUE)
+            self.transport.write(_CONTINUE_RESPONSE)
 
     def _feed_upload(self, upload: IncomingUpload) -> None:
         if self._messages.feed_body(upload, is_chunked=upload.length is None):
@@ -237,8 +242,8 @@ class HTTPConnection(asyncio.Protocol):
         else:
             if self._messages.buffered_bytes:
                 self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
-            elif self.has_ended:
-                upload.fail(WireError(400, _BODY_TRUNCATED))
+            elif self.has_received_eof:
+                upload.fail(WireError(400, _BODY_TRUNCATED_MESSAGE))
             self.deadline = upload.transfer_rate.deadline(self._listener.loop.time())
         self._update_flow_control()
 
@@ -292,15 +297,15 @@ class HTTPConnection(asyncio.Protocol):
 
         listener, transport, websocket = self._listener, self.transport, WebSocketConnection(self.transport)
         try:
-            if self.has_ended or self.stalled is not None or self.state is not states.RESPONDING:
+            if self.has_received_eof or self.write_pause is not None or self.state is not states.RESPONDING:
                 return  # the client is not waiting for the handshake to complete
             self.flush()
-            received, self.deadline = self.detach_transport(), 0.0
+            received_bytes, self.deadline = self.detach_transport(), 0.0
             transport.set_protocol(websocket)
             transport.resume_reading()
             head = serialize_head(response, listener.static_headers[101], listener.date(), should_close=False)
             transport.write(head + b"Connection: Upgrade\r\n\r\n")
-            websocket.data_received(received)
+            websocket.data_received(received_bytes)
             await websocket.serve(aiter(frames), lambda: listener.is_draining)
         finally:
             frames.close()
@@ -324,7 +329,7 @@ class HTTPConnection(asyncio.Protocol):
         if should_close or self._messages.buffered_bytes:
             self.transport.write(data)
         else:
-            self._unsent = data
+            self._unsent_response = data
             listener.outbox.add(self)
         if self._upload is not None:
             self._discard_remaining_input()
@@ -332,7 +337,7 @@ class HTTPConnection(asyncio.Protocol):
             self.close()
         else:
             self.state = states.RESPONSE_SENT[self.state]
-            if self.stalled is None:
+            if self.write_pause is None:
                 self._set_deadline(listener.settings.timeouts.idle)
 
     def _on_request_done(self, task: asyncio.Task[None]) -> None:
@@ -353,7 +358,7 @@ class HTTPConnection(asyncio.Protocol):
             self._listener.unregister_connection(self)
         elif self.state is states.RESPONDED:
             self.state = states.TASK_ENDED[self.state]
-            if self.has_ended or self._is_paused or self._messages.buffered_bytes:
+            if self.has_received_eof or self._is_reading_paused or self._messages.buffered_bytes:
                 self._handle_requests()
 
     def _release_body(self) -> None:
@@ -362,7 +367,7 @@ class HTTPConnection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Write the response that was held back for batching with other connections."""
-        data, self._unsent = self._unsent, b""
+        data, self._unsent_response = self._unsent_response, b""
         if data and not self.transport.is_closing():
             self.transport.write(data)
 
@@ -392,11 +397,11 @@ class HTTPConnection(asyncio.Protocol):
         """Close after a rejection, but linger for a while and discard what the client still sends."""
         self._upload = None
         self._messages.clear()
-        if self.has_ended or self._listener.is_draining:
+        if self.has_received_eof or self._listener.is_draining:
             self.close()
             return
         self.state = states.REQUEST_REJECTED[self.state]
-        if self._is_paused:
+        if self._is_reading_paused:
             self.transport.resume_reading()
         if self.transport.can_write_eof():
             self.transport.write_eof()
@@ -409,7 +414,7 @@ class HTTPConnection(asyncio.Protocol):
         now = self._listener.loop.time()
         deadline = now + seconds if seconds > 0 else 0.0
         if not keep_earlier:
-            self.deadline, self.since = deadline, now
+            self.deadline, self.last_active_at = deadline, now
         elif deadline:
             self.deadline = min(self.deadline or deadline, deadline)
 
@@ -419,13 +424,13 @@ class HTTPConnection(asyncio.Protocol):
             return  # finished in this loop iteration; the deadline belongs to what follows
         self.deadline = 0.0
         if self._upload is not None:
-            self._upload.fail(WireError(408, _READ_TIMEOUT))
+            self._upload.fail(WireError(408, _READ_TIMEOUT_MESSAGE))
         elif self._task is not None:
             self.cancel_request()
-        elif self.state >= states.RELAYING or self.stalled is not None:
+        elif self.state >= states.RELAYING or self.write_pause is not None:
             self.transport.abort()
         elif self.state is states.BODY or self._messages.buffered_bytes:
-            self._reject_request(WireError(408, _READ_TIMEOUT))
+            self._reject_request(WireError(408, _READ_TIMEOUT_MESSAGE))
         else:
             self.close()
 

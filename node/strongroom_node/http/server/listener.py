@@ -35,7 +35,7 @@ _UNUSED_CONNECTION_SECONDS: Final = 10.0
 _EVICTION_BATCH_DIVISOR: Final = 64
 """At the connection limit, one in this many connections may be evicted at once."""
 
-_CANCEL_SECONDS: Final = 1.0
+_CANCEL_TIMEOUT_SECONDS: Final = 1.0
 """Time allowed for a cancelled request to finish."""
 
 _log = structlog.get_logger("http")
@@ -107,13 +107,15 @@ class Listener:
         if dispatch is not None or self.needs_handshake:
             self._acceptor = Acceptor(self, self._open_sockets(), dispatch)
         else:
-            serve = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
-            for bound in self._open_sockets():
-                self._servers.append(await serve(lambda: HTTPConnection(self), sock=bound, backlog=BACKLOG))
+            create_server = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
+            for server_socket in self._open_sockets():
+                self._servers.append(
+                    await create_server(lambda: HTTPConnection(self), sock=server_socket, backlog=BACKLOG)
+                )
         self._sweep_periodically()
 
     def start_without_socket(self) -> None:
-        """Serve only connections given to `adopt_connection`. Replaces `start`."""
+        """Serve only connections passed to `adopt_connection`. Replaces `start`."""
         self._acceptor = Acceptor(self, ())
         self._sweep_periodically()
 
@@ -152,7 +154,7 @@ class Listener:
         await self._wait_until_empty(seconds)
         for connection in list(self.connections):
             connection.cancel_request() if connection.is_busy else connection.transport.abort()
-        await self._wait_until_empty(_CANCEL_SECONDS)
+        await self._wait_until_empty(_CANCEL_TIMEOUT_SECONDS)
         acceptor.cancel_pending()
         if self._sweeper is not None:
             self._sweeper.cancel()
@@ -162,8 +164,10 @@ class Listener:
     def _stop_accepting(self) -> Acceptor:
         """Close the listening sockets, but serve the clients in their backlogs, which consider themselves connected."""
         if self._acceptor is None:
-            bound = [server_socket for server in self._servers for server_socket in server.sockets]
-            self._acceptor = Acceptor(self, [duplicate_socket(server_socket.fileno()) for server_socket in bound])
+            server_sockets = [server_socket for server in self._servers for server_socket in server.sockets]
+            self._acceptor = Acceptor(
+                self, [duplicate_socket(server_socket.fileno()) for server_socket in server_sockets]
+            )
             for server in self._servers:
                 server.close()
         self._acceptor.close()
@@ -198,9 +202,9 @@ class Listener:
         idle_connections = [
             connection
             for connection in self.connections
-            if not (connection.is_busy or (connection.has_received_data and connection.since > idle_cutoff))
+            if not (connection.is_busy or (connection.has_received_data and connection.last_active_at > idle_cutoff))
         ]
-        idle_connections.sort(key=lambda connection: (connection.has_received_data, connection.since))
+        idle_connections.sort(key=lambda connection: (connection.has_received_data, connection.last_active_at))
         for connection in idle_connections[: 1 + connections_max // _EVICTION_BATCH_DIVISOR]:
             self.connections.pop(connection, None)
             connection.transport.abort()
@@ -231,7 +235,7 @@ class Listener:
 
     def expire_connections(self, now: float) -> None:
         """Time out the connections whose deadline is before `now`, in seconds of the loop's clock."""
-        for connection in [c for c in self.connections if 0 < c.deadline < now]:
+        for connection in [candidate for candidate in self.connections if 0 < candidate.deadline < now]:
             connection.handle_timeout()
 
     def _sweep_periodically(self) -> None:

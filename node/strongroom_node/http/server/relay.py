@@ -68,8 +68,8 @@ class _ClientEnd(_RelayEnd):
         super().resume_writing()
 
 
-async def relay_connection(connection: "HTTPConnection", received: bytes, relay_socket: socket.socket) -> None:
-    """Relay the connection through `relay_socket` until both sides have closed. `received` was already read."""
+async def relay_connection(connection: "HTTPConnection", received_bytes: bytes, relay_socket: socket.socket) -> None:
+    """Relay the connection through `relay_socket` until both sides have closed. `received_bytes` was already read."""
     client_end, process_end = _ClientEnd(connection), _RelayEnd()
     client_end.other, process_end.other = process_end, client_end
     connection.deadline = 0.0
@@ -77,7 +77,7 @@ async def relay_connection(connection: "HTTPConnection", received: bytes, relay_
         await asyncio.get_running_loop().create_unix_connection(lambda: process_end, sock=relay_socket)
         if connection.transport.is_closing():
             return  # the client has disconnected, and `client_end` would never be notified
-        process_end.transport.write(received)
+        process_end.transport.write(received_bytes)
         connection.transport.set_protocol(client_end)
         connection.transport.resume_reading()
         await process_end.eof.wait()
@@ -98,7 +98,7 @@ def serialize_request(head: RequestHead, body: bytes | None) -> bytes:
         f"{head.method} {head.target} HTTP/{version}",
         *(f"{name}: {value}" for name, value in head.headers.items()),
     ]
-    start = "\r\n".join((*lines, "", "")).encode(errors="surrogateescape")
+    head_bytes = "\r\n".join((*lines, "", "")).encode(errors="surrogateescape")
     if body is None or head.length is not None:
-        return start + (body or b"")
-    return start + (b"%x\r\n%b\r\n" % (len(body), body) if body else b"") + b"0\r\n\r\n"
+        return head_bytes + (body or b"")
+    return head_bytes + (b"%x\r\n%b\r\n" % (len(body), body) if body else b"") + b"0\r\n\r\n"

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 API_PREFIX: Final = "/v1/"
 NAMESPACE_HEADER: Final = "X-Vault-Namespace"
-_METRICS: Final = "sys/metrics"
+_METRICS_PATH: Final = "sys/metrics"
 _ORIGIN: Final = istr("Origin")  # an `istr` is not lowercased again for each lookup
 _PREFER: Final = istr("Prefer")
 
@@ -58,7 +58,7 @@ class Responder(ABC):
         self._ui_assets = load_assets(disable_session_storage=settings.disable_ui_session_storage) if has_ui else None
         self.local: dict[str, local.LocalHandler] = {} if settings.metrics_only else dict(local.STATUS_HANDLERS)
         if settings.metrics_unauthenticated and not settings.metrics_disallowed:
-            self.local[_METRICS] = local.handle_metrics
+            self.local[_METRICS_PATH] = local.handle_metrics
         if settings.in_flight_unauthenticated:
             self.local["sys/in-flight-req"] = local.handle_in_flight
         if settings.rekey_disabled:
@@ -111,9 +111,9 @@ class Responder(ABC):
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         settings = self.settings
         if settings.metrics_only:
-            if path != (settings.metrics_path or API_PREFIX + _METRICS):
+            if path != (settings.metrics_path or API_PREFIX + _METRICS_PATH):
                 raise WireError(404)
-            api_path = _METRICS
+            api_path = _METRICS_PATH
         elif not path.startswith(API_PREFIX):
             raise WireError(404)
         else:
@@ -125,17 +125,19 @@ class Responder(ABC):
                 remote[0], connection.transport.get_extra_info("sockname")
             )
             return self.handle_local_endpoint(head, body, api_path, query, remote, is_local=is_local)
-        if settings.metrics_disallowed and api_path == _METRICS:
+        if settings.metrics_disallowed and api_path == _METRICS_PATH:
             raise WireError(404)
         request = build_request(head, body, api_path, query, settings, remote)
         request.upload = upload
         if connection.certificates:
             request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
         if request.namespace or settings.chroot_namespace:
-            pending = self._call_core_in_namespace(request, head.target, settings.chroot_namespace)
+            pending_response = self._call_core_in_namespace(request, head.target, settings.chroot_namespace)
         else:
-            pending = self._call_core(request, head.target)
-        return apply_preferences(pending, head.headers[_PREFER]) if _PREFER in head.headers else pending
+            pending_response = self._call_core(request, head.target)
+        return (
+            apply_preferences(pending_response, head.headers[_PREFER]) if _PREFER in head.headers else pending_response
+        )
 
     @abstractmethod
     def handle_local_endpoint(
@@ -165,25 +167,25 @@ class Responder(ABC):
                 f"{chroot}/{requested_namespace}" if requested_namespace else chroot,
                 headers,
             )
-        pending = self._call_core(request, target)
+        pending_response = self._call_core(request, target)
         is_echoed = (
             namespace_header.isascii()
             and namespace_header.isprintable()
             and 0 < len(namespace_header) <= PATH_CHARACTERS_MAX
         )
-        return _add_headers(pending, {NAMESPACE_HEADER: namespace_header}) if is_echoed else pending
+        return _add_headers(pending_response, {NAMESPACE_HEADER: namespace_header}) if is_echoed else pending_response
 
     async def _call_core(self, request: Request, target: str) -> EncodedResponse:
         try:
             response = await self.handle(request)
             if response is not None and response.stream is not None:
                 return await start_stream(response.stream, response.headers)
-            encoded = encode_response(request.id, response)
+            encoded_response = encode_response(request.id, response)
         except Exception as error:  # noqa: BLE001 -- the edge, as above
             return build_exception_response(error, request.id, target, has_effect=request.has_effect)
         if request.index:
-            return encoded.with_headers({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
-        return encoded
+            return encoded_response.with_headers({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
+        return encoded_response
 
 
 class CoreResponder(Responder):

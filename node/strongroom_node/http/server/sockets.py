@@ -15,7 +15,7 @@ from typing import Any, Final
 from strongroom_node.http.settings import ListenerSettings
 
 BACKLOG: Final = 1024
-_MODE: Final = 0o600
+_DEFAULT_SOCKET_MODE: Final = 0o600
 _PORT_ATTEMPTS: Final = 8
 """An ephemeral port chosen for one address may be in use on the next."""
 
@@ -41,7 +41,7 @@ def bind_tcp(host: str, port: int) -> list[socket.socket]:
 
 def _bind_addresses(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int) -> list[socket.socket]:
     """Bind the addresses that this system has, all on the first one's port. Raises OSError."""
-    bound: list[socket.socket] = []
+    server_sockets: list[socket.socket] = []
     last_error: OSError | None = None
     with ExitStack() as cleanup:
         for family, address in dict.fromkeys(addresses):
@@ -54,17 +54,17 @@ def _bind_addresses(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int)
                     raise last_error from None
                 continue
             cleanup.callback(server_socket.close)
-            bound.append(_set_nonblocking(server_socket))
+            server_sockets.append(_set_nonblocking(server_socket))
             port = server_socket.getsockname()[1]
-        if last_error is not None and not bound:
+        if last_error is not None and not server_sockets:
             raise last_error
         cleanup.pop_all()
-    return bound
+    return server_sockets
 
 
-def _set_nonblocking(bound: socket.socket) -> socket.socket:
-    bound.setblocking(False)
-    return bound
+def _set_nonblocking(server_socket: socket.socket) -> socket.socket:
+    server_socket.setblocking(False)
+    return server_socket
 
 
 def duplicate_socket(descriptor: int) -> socket.socket:
@@ -79,7 +79,7 @@ class UnixSocket:
         self.path = path
         _remove_stale_socket(path)
         self.socket = _set_nonblocking(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
-        previous_umask = os.umask(0o777 & ~_MODE)
+        previous_umask = os.umask(0o777 & ~_DEFAULT_SOCKET_MODE)
         try:
             self.socket.bind(str(path))
         except OSError:
@@ -90,7 +90,7 @@ class UnixSocket:
         self._inode = path.lstat().st_ino
         try:
             os.chown(path, _resolve_uid(settings.socket_user), _resolve_gid(settings.socket_group))
-            path.chmod(_MODE if settings.socket_mode is None else settings.socket_mode)
+            path.chmod(_DEFAULT_SOCKET_MODE if settings.socket_mode is None else settings.socket_mode)
         except OSError:
             self.socket.close()
             self.remove()
@@ -125,7 +125,7 @@ def _remove_stale_socket(path: Path) -> None:
 
 
 def _resolve_uid(name: str) -> int:
-    """Resolve a user name or number to a UID. An empty name gives -1, which keeps the owner. Raises OSError."""
+    """Resolve a user name or number to a UID. An empty name returns -1, which keeps the owner. Raises OSError."""
     if not name or name.isdigit():
         return int(name or -1)
     try:
@@ -135,7 +135,7 @@ def _resolve_uid(name: str) -> int:
 
 
 def _resolve_gid(name: str) -> int:
-    """Resolve a group name or number to a GID. An empty name gives -1, which keeps the group. Raises OSError."""
+    """Resolve a group name or number to a GID. An empty name returns -1, which keeps the group. Raises OSError."""
     if not name or name.isdigit():
         return int(name or -1)
     try:

@@ -68,9 +68,9 @@ def _configure_context(context: ssl.SSLContext, settings: TLSSettings) -> None:
 
 
 def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
-    unknown = [suite for suite in suites if suite not in SUPPORTED_SUITES and suite not in TLS_13_SUITES]
-    if unknown:
-        raise TLSInvalid(f"unsupported cipher suite {unknown[0]}")
+    unknown_suites = [suite for suite in suites if suite not in SUPPORTED_SUITES and suite not in TLS_13_SUITES]
+    if unknown_suites:
+        raise TLSInvalid(f"unsupported cipher suite {unknown_suites[0]}")
     cipher_list = ":".join(SUPPORTED_SUITES[suite] for suite in suites if suite in SUPPORTED_SUITES)
     if cipher_list:
         context.set_ciphers(cipher_list)
@@ -81,8 +81,8 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
         try:
             trust_file(context, settings.client_ca)
         except (OSError, ssl.SSLError) as error:
-            fault = diagnose_pem_file(settings.client_ca, CERTIFICATE)
-            raise TLSInvalid(fault or f"{settings.client_ca}: {_describe_error(error)}") from error
+            diagnosis = diagnose_pem_file(settings.client_ca, CERTIFICATE)
+            raise TLSInvalid(diagnosis or f"{settings.client_ca}: {_describe_error(error)}") from error
     if settings.requires_client_certificate:
         if settings.client_ca is None:
             raise TLSInvalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
@@ -108,12 +108,12 @@ def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     context.validity = _read_validity(settings.certificate)
 
 
-def _read_validity(certificate: Path) -> tuple[float, float] | None:
+def _read_validity(certificate_path: Path) -> tuple[float, float] | None:
     try:
-        parsed = x509.load_pem_x509_certificate(certificate.read_bytes())
+        certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
     except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
         return None
-    return parsed.not_valid_before_utc.timestamp(), parsed.not_valid_after_utc.timestamp()
+    return certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
 
 
 def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
@@ -121,10 +121,10 @@ def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
     try:
         load_certificate_files(context, certificate, key)
     except (OSError, ssl.SSLError, ValueError) as error:
-        fault = diagnose_pem_file(certificate, CERTIFICATE) or diagnose_pem_file(key, KEY)
-        if not fault and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
-            fault = f"{key}: this key does not belong to the certificate {certificate}"
-        raise TLSInvalid(fault or f"{certificate}, {key}: {_describe_error(error)}") from error
+        diagnosis = diagnose_pem_file(certificate, CERTIFICATE) or diagnose_pem_file(key, KEY)
+        if not diagnosis and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
+            diagnosis = f"{key}: this key does not belong to the certificate {certificate}"
+        raise TLSInvalid(diagnosis or f"{certificate}, {key}: {_describe_error(error)}") from error
 
 
 def _describe_error(error: Exception) -> str:

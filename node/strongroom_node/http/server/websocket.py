@@ -18,7 +18,7 @@ CLOSE_TIMEOUT_SECONDS: Final = 2.0
 FRAMES_PER_SECOND_MAX: Final = 32
 """A client only responds to pings, and sends its own every few seconds."""
 
-TOO_SLOW: Final = 4408
+CLOSE_CODE_TOO_SLOW: Final = 4408
 """The close code for a stalled client: 4000 plus the corresponding HTTP status."""
 
 
@@ -32,7 +32,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._closing = asyncio.Event()
         """Set when nothing more may be sent."""
         self._peer_closed = asyncio.Event()
-        self._lost = asyncio.Event()
+        self._disconnected = asyncio.Event()
         self._writable = asyncio.Event()
         self._writable.set()
         self._frame_count = 0
@@ -46,10 +46,10 @@ class WebSocketConnection(asyncio.Protocol):
         finally:
             sender.cancel()
             (result,) = await asyncio.gather(sender, return_exceptions=True)
-        await _wait(self._writable, STALL_SECONDS_MAX)
-        await _wait(self._peer_closed, CLOSE_TIMEOUT_SECONDS)
+        await _wait_for_event(self._writable, STALL_SECONDS_MAX)
+        await _wait_for_event(self._peer_closed, CLOSE_TIMEOUT_SECONDS)
         self._transport.close()
-        await _wait(self._lost, CLOSE_TIMEOUT_SECONDS)
+        await _wait_for_event(self._disconnected, CLOSE_TIMEOUT_SECONDS)
         if isinstance(result, Exception):
             raise result
 
@@ -59,8 +59,8 @@ class WebSocketConnection(asyncio.Protocol):
                 if is_draining():
                     self._close(CloseReason.GOING_AWAY, "this node is stopping; retry on another node")
                 self._write(chunk)
-                if not self._writable.is_set() and not await _wait(self._writable, STALL_SECONDS_MAX):
-                    self._close(TOO_SLOW, f"the client has read nothing for {STALL_SECONDS_MAX:.0f} seconds")
+                if not self._writable.is_set() and not await _wait_for_event(self._writable, STALL_SECONDS_MAX):
+                    self._close(CLOSE_CODE_TOO_SLOW, f"the client has read nothing for {STALL_SECONDS_MAX:.0f} seconds")
         except Exception:
             self._close(CloseReason.INTERNAL_ERROR, "internal error")
             raise
@@ -118,12 +118,12 @@ class WebSocketConnection(asyncio.Protocol):
         self._writable.set()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
-        """End all waits."""
-        for event in (self._closing, self._peer_closed, self._lost, self._writable):
+        """Wake all waiters."""
+        for event in (self._closing, self._peer_closed, self._disconnected, self._writable):
             event.set()
 
 
-async def _wait(event: asyncio.Event, seconds: float) -> bool:
+async def _wait_for_event(event: asyncio.Event, seconds: float) -> bool:
     """Wait up to `seconds` for an event, and return whether it is set."""
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):

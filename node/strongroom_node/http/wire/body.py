@@ -60,8 +60,8 @@ class ChunkedBodyParser:
 
     __slots__ = (
         "_bytes_max",
+        "_chunk_count",
         "_chunk_remaining",
-        "_chunks",
         "_data",
         "_partial_line",
         "_size",
@@ -75,7 +75,7 @@ class ChunkedBodyParser:
         self._data = bytearray()
         self._size = 0
         self._chunk_remaining = 0
-        self._chunks = 0
+        self._chunk_count = 0
         self._trailer_bytes = 0
         self._state = "size"
 
@@ -120,8 +120,8 @@ class ChunkedBodyParser:
 
     def _buffer_partial_line(self, tail: bytes) -> None:
         """Buffer an incomplete line until the rest arrives."""
-        bound = _TRAILER_BYTES_MAX if self._state == "trailer" else _CHUNK_LINE_BYTES_MAX
-        if len(tail) > bound or b"\n" in tail or (self._state == "data end" and tail not in {b"", b"\r"}):
+        line_bytes_max = _TRAILER_BYTES_MAX if self._state == "trailer" else _CHUNK_LINE_BYTES_MAX
+        if len(tail) > line_bytes_max or b"\n" in tail or (self._state == "data end" and tail not in {b"", b"\r"}):
             raise WireError(400, "malformed chunk")
         self._partial_line = tail
 
@@ -144,8 +144,8 @@ class ChunkedBodyParser:
         self._size += self._chunk_remaining
         if self._size > self._bytes_max > 0:
             raise WireError(413, BODY_TOO_LARGE)
-        self._chunks += 1
-        if self._chunks > SMALL_CHUNKS_MAX + self._size // CHUNK_BYTES_MEAN_MIN:
+        self._chunk_count += 1
+        if self._chunk_count > SMALL_CHUNKS_MAX + self._size // CHUNK_BYTES_MEAN_MIN:
             raise WireError(400, "chunks are too small")
         self._state = "data" if self._chunk_remaining else "trailer"
         return False

@@ -24,13 +24,13 @@ from strongroom_node.http.errors import WireError
 
 HEAD_END: Final = b"\r\n\r\n"
 VERBS: Final = frozenset({b"GET", b"POST", b"PUT", b"PATCH", b"DELETE", b"LIST", b"SCAN", b"HEAD", b"OPTIONS", b"HELP"})
-_UNKNOWN_TO_PARSER: Final = frozenset({b"LIST", b"SCAN", b"HELP"})
+_VERBS_UNKNOWN_TO_PARSER: Final = frozenset({b"LIST", b"SCAN", b"HELP"})
 _VERB_BYTES_MAX: Final = 24
 _CONTENT_LENGTH_DIGITS_MAX: Final = 15
 
 _MALFORMED: Final = "malformed HTTP request"
 _BARE_LINE_FEED: Final = f"{_MALFORMED}: lines must end in CRLF"
-_TLS_RECEIVED: Final = "this listener serves HTTP without TLS; use an http:// address"
+_TLS_RECEIVED_MESSAGE: Final = "this listener serves HTTP without TLS; use an http:// address"
 
 _TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a ClientHello's record (RFC 8446, section 5.1)."""
@@ -38,7 +38,7 @@ _TLS_HANDSHAKE: Final = b"\x16"
 _METHOD_START: Final = re.compile(rb"(?:\r\n)*+([A-Z]{1,%d} |[A-Z]{0,%d}\Z|\r\Z)" % ((_VERB_BYTES_MAX - 1,) * 2))
 """Empty lines, and then a method or the part of one that has arrived."""
 
-_OLD_WEBSOCKET: Final = "Sec-WebSocket-Key1"
+_LEGACY_WEBSOCKET_HEADER: Final = "Sec-WebSocket-Key1"
 """A client that sends this header sends eight more bytes after the head, which no length accounts for."""
 
 _SINGLE_VALUE_HEADERS: Final = frozenset(
@@ -89,7 +89,7 @@ class RequestOptions(NamedTuple):
 
     def __repr__(self) -> str:
         """Omit the token."""
-        return "<Sender>"
+        return "<RequestOptions>"
 
 
 class RequestHead(msgspec.Struct, eq=False):
@@ -116,31 +116,35 @@ class RequestHead(msgspec.Struct, eq=False):
 class HeadParser:
     """Parses the request heads of one connection."""
 
-    __slots__ = ("_cached_head", "_callbacks", "_headers_max", "_lines", "_parser")
+    __slots__ = ("_cached_head", "_cached_header_lines", "_callbacks", "_headers_max", "_parser")
 
     def __init__(self, headers_max: int) -> None:
         self._headers_max = headers_max
         self._parser: HttpRequestParser | None = None
         self._callbacks = _HeadCallbacks()
-        self._lines = b""
+        self._cached_header_lines = b""
         self._cached_head: RequestHead | None = None
 
     def parse(self, data: bytes) -> RequestHead:
         """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
-        cached, lines = self._cached_head, self._lines
-        if cached is not None and data.endswith(lines):
-            request_line = _SIMPLE_REQUEST_LINE.fullmatch(data, 0, len(data) - len(lines))
+        cached_head, header_lines = self._cached_head, self._cached_header_lines
+        if cached_head is not None and data.endswith(header_lines):
+            request_line = _SIMPLE_REQUEST_LINE.fullmatch(data, 0, len(data) - len(header_lines))
             if request_line is not None:
                 head = RequestHead(
-                    request_line[1].decode(), request_line[2].decode(), cached.headers, cached.length, keeps_alive=True
+                    request_line[1].decode(),
+                    request_line[2].decode(),
+                    cached_head.headers,
+                    cached_head.length,
+                    keeps_alive=True,
                 )
-                head.sender = cached.sender
+                head.sender = cached_head.sender
                 return head
         head = self._parse_uncached(data)
-        lines = data[data.find(b"\r\n") :]
+        header_lines = data[data.find(b"\r\n") :]
         is_simple = head.knows_chunks and head.keeps_alive and head.length is not None and not head.expects_continue
-        if is_simple and len(lines) <= _CACHED_HEAD_BYTES_MAX:
-            self._cached_head, self._lines = head, lines
+        if is_simple and len(header_lines) <= _CACHED_HEAD_BYTES_MAX:
+            self._cached_head, self._cached_header_lines = head, header_lines
         return head
 
     def _parse_uncached(self, data: bytes) -> RequestHead:
@@ -155,7 +159,7 @@ class HeadParser:
             raise WireError(400, _MALFORMED)
         if request_line[-8:] in _LATER_VERSIONS:  # RFC 9110, section 2.5: treat as the highest supported minor version
             data = request_line[:-1] + b"1" + data[end:]
-        if verb in _UNKNOWN_TO_PARSER:
+        if verb in _VERBS_UNKNOWN_TO_PARSER:
             data = b"GET" + data[len(verb) :]
         callbacks = self._callbacks
         if self._parser is None:
@@ -225,7 +229,7 @@ def check_incomplete_head(buffer: bytes, start: int) -> None:
     """
     method = _METHOD_START.match(buffer, start)
     if method is None:
-        raise WireError(400, _TLS_RECEIVED if buffer.startswith(_TLS_HANDSHAKE, start) else _MALFORMED)
+        raise WireError(400, _TLS_RECEIVED_MESSAGE if buffer.startswith(_TLS_HANDSHAKE, start) else _MALFORMED)
     start = method.start(1)
     line_end = buffer.find(b"\n", start)
     if line_end < 0:
@@ -274,7 +278,7 @@ def _build_headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDic
     names = [name.lower() for name, _ in lines]
     is_repeated = len(set(names)) < len(names) and any(names.count(name) > 1 for name in _SINGLE_VALUE_HEADERS)
     headers = CIMultiDictProxy(CIMultiDict(lines))
-    if len(names) > headers_max or is_repeated or _OLD_WEBSOCKET in headers:
+    if len(names) > headers_max or is_repeated or _LEGACY_WEBSOCKET_HEADER in headers:
         raise WireError(400, _MALFORMED)
     return headers
 

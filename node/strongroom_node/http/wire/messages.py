@@ -53,9 +53,9 @@ class MessageReader:
 
     def clear(self) -> bytes:
         """Reset the buffer and return the unconsumed bytes."""
-        rest, self._buffer, self._offset = self._buffer[self._offset :], b"", 0
+        unconsumed_bytes, self._buffer, self._offset = self._buffer[self._offset :], b"", 0
         self.head, self.body_bytes, self.buffered_bytes = None, 0, 0
-        return rest
+        return unconsumed_bytes
 
     def read_message(self, head_bytes_max: int, body_bytes_max: int) -> RequestHead | None:
         """Return the next message's head once the message is complete or is an upload. Its body is in `body`.
@@ -88,7 +88,7 @@ class MessageReader:
         return head
 
     def feed_body(self, body: SizedBodyParser | ChunkedBodyParser | IncomingUpload, *, is_chunked: bool) -> bool:
-        """Feed buffered bytes to a body, up to the limit for one turn. Return whether the body is complete."""
+        """Feed buffered bytes to a body, up to the limit for one loop iteration. Return whether it is complete."""
         buffer, offset = self._buffer, self._offset
         stop = offset + _CHUNKED_BYTES_PER_ITERATION
         if is_chunked and stop < len(buffer):

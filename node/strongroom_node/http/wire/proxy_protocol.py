@@ -11,7 +11,7 @@ V2_START: Final = b"\r\n\r\n\x00\r\nQUIT\n"
 _V1_BYTES_MAX: Final = 107
 _V2_HEAD_BYTES: Final = 16
 _V2_BODY_BYTES_MAX: Final = 4096
-_LOCAL, _PROXY = 0x20, 0x21
+_COMMAND_LOCAL, _COMMAND_PROXY = 0x20, 0x21
 _TCP4, _TCP6 = 0x11, 0x21
 
 
@@ -63,15 +63,18 @@ def _read_v1(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
 def _read_v2(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
     command, family = data[12], data[13]
     length = int.from_bytes(data[14:16], "big")
-    if command not in {_LOCAL, _PROXY} or length > _V2_BODY_BYTES_MAX:
+    if command not in {_COMMAND_LOCAL, _COMMAND_PROXY} or length > _V2_BODY_BYTES_MAX:
         raise ProxyHeaderInvalid("malformed header")
-    total = _V2_HEAD_BYTES + length
-    if len(data) < total:
+    header_bytes = _V2_HEAD_BYTES + length
+    if len(data) < header_bytes:
         return None
-    if command == _LOCAL or family not in {_TCP4, _TCP6}:
-        return None, total
-    size = 4 if family == _TCP4 else 16
-    if length < 2 * size + 4:
+    if command == _COMMAND_LOCAL or family not in {_TCP4, _TCP6}:
+        return None, header_bytes
+    address_bytes = 4 if family == _TCP4 else 16
+    if length < 2 * address_bytes + 4:
         raise ProxyHeaderInvalid("the addresses are cut short")
     body = data[_V2_HEAD_BYTES : _V2_HEAD_BYTES + length]
-    return (str(ip_address(body[:size])), int.from_bytes(body[2 * size : 2 * size + 2], "big")), total
+    return (
+        str(ip_address(body[:address_bytes])),
+        int.from_bytes(body[2 * address_bytes : 2 * address_bytes + 2], "big"),
+    ), header_bytes

@@ -41,11 +41,8 @@ Transitions = dict[ConnectionState, ConnectionState]
 # A request, from its head to its response.
 BODY_EXPECTED: Final[Transitions] = {HEAD: BODY}
 REQUEST_STARTED: Final[Transitions] = {HEAD: RESPONDING, BODY: RESPONDING, RELAYING: RELAYING}
-RESPONSE_SENT: Final[Transitions] = {
-    HEAD: HEAD,
-    BODY: HEAD,
-    RESPONDING: RESPONDED,
-}  # a synchronous response skips `REQUEST_STARTED`
+# A synchronous response skips `REQUEST_STARTED`.
+RESPONSE_SENT: Final[Transitions] = {HEAD: HEAD, BODY: HEAD, RESPONDING: RESPONDED}
 TASK_ENDED: Final[Transitions] = {RESPONDED: HEAD}
 
 # An upload. `RESPONSE_SENT` has no transition for it, because the rest of its body would be parsed as the next request.

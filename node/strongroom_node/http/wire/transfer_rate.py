@@ -43,5 +43,5 @@ class TransferRate:
         """Return the deadline for the next bytes, or 0 while the transfer waits for this node."""
         if self._paused_at is not None:
             return 0.0
-        end = self._started_at + GRACE_SECONDS + self._transferred_bytes / BYTES_PER_SECOND_MIN
-        return min(end, now + self.idle_seconds_max) if self.idle_seconds_max > 0 else end
+        rate_deadline = self._started_at + GRACE_SECONDS + self._transferred_bytes / BYTES_PER_SECOND_MIN
+        return min(rate_deadline, now + self.idle_seconds_max) if self.idle_seconds_max > 0 else rate_deadline

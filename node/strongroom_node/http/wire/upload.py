@@ -37,7 +37,7 @@ class IncomingUpload:
         self.length = head.length
         self.transfer_rate = transfer_rate
         self.is_complete = False
-        self._framing = ChunkedBodyParser(0) if head.length is None else SizedBodyParser(head.length)
+        self._body_parser = ChunkedBodyParser(0) if head.length is None else SizedBodyParser(head.length)
         self._send_continue = send_continue if head.expects_continue else None
         self._on_consumed = on_consumed
         self._error: WireError | None = None
@@ -46,19 +46,19 @@ class IncomingUpload:
     @property
     def buffered_bytes(self) -> int:
         """Return the number of bytes received but not yet consumed."""
-        return self._framing.size
+        return self._body_parser.size
 
     def feed(self, data: bytes, offset: int) -> int | None:
         """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
         if self._error is not None:
             return None
-        previous_size = self._framing.size
+        previous_size = self._body_parser.size
         try:
-            end = self._framing.feed(data, offset)
+            end = self._body_parser.feed(data, offset)
         except WireError as error:
             self.fail(error)
             return None
-        self.transfer_rate.record_bytes(self._framing.size - previous_size)
+        self.transfer_rate.record_bytes(self._body_parser.size - previous_size)
         self.is_complete = end is not None
         self._wake_consumer()
         return end
@@ -77,8 +77,8 @@ class IncomingUpload:
         while True:
             if self._error is not None:
                 raise self._error
-            if self._framing.size:
-                data = self._framing.take_received()
+            if self._body_parser.size:
+                data = self._body_parser.take_received()
                 self._on_consumed()
                 yield data
             elif self.is_complete:

@@ -44,7 +44,7 @@ LEADER_TIMEOUT_SECONDS: Final = 5.0
 BOOTSTRAP_TIMEOUT_SECONDS: Final = 60.0
 """How long an uninitialized node may hold leadership."""
 
-FORMAT_INTERVAL_SECONDS: Final = 5.0
+FORMAT_UPGRADE_INTERVAL_SECONDS: Final = 5.0
 
 ROSTER_EXPIRY_SECONDS: Final = 3600.0
 """A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
@@ -199,7 +199,7 @@ class DatabaseBackend(ClusterComponents):
                 await self.log.upgrade_format(self.roster.all())
             except ClusterError as error:
                 _log.debug("storage format upgrade failed", reason=str(error))
-            await asyncio.sleep(FORMAT_INTERVAL_SECONDS)
+            await asyncio.sleep(FORMAT_UPGRADE_INTERVAL_SECONDS)
 
     async def _run_member_maintenance(self) -> None:
         """Send periodic echoes to the active node, and keep this node's certificate current."""
@@ -298,7 +298,7 @@ class DatabaseBackend(ClusterComponents):
         return self._readiness.is_failing
 
     def get_active_address(self) -> str:
-        """Return the active node's API address, or "" if it is unknown or this node is cut off."""
+        """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
         return self.roster.find(self.log.leader).api_address if self.log.leader and not self.are_reads_failing else ""
 
     def get_leader_status(self, active_since: str) -> dict[str, Any]:

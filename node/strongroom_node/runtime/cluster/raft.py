@@ -48,7 +48,7 @@ class RaftBackend(RaftCluster):
         return self._readiness.is_failing
 
     def get_active_address(self) -> str:
-        """Return the active node's API address, or "" if it is unknown or this node is cut off."""
+        """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
         return "" if self.are_reads_failing else super().get_active_address()
 
     def list_standbys(self) -> Standbys:

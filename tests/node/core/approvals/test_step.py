@@ -248,7 +248,7 @@ async def test_pending_requests_are_limited_per_entity_and_namespace(team, monke
 
 async def test_invalid_request_is_rejected_before_it_waits(team):
     with pytest.raises(RequestTooLarge):
-        await team.send(*WRITE, data={"k": "x" * step.CALL_BYTES_MAX})
+        await team.send(*WRITE, data={"k": "x" * step.STORED_REQUEST_BYTES_MAX})
     with pytest.raises(BadRequest):
         await team.send(*WRITE, data=7)
     for reason in ("x" * 1025, "a%1B[2Jb"):

@@ -139,7 +139,7 @@ async def test_root_generation_and_rekey_work_after_migration(setup, harness):
             "complete"
         ]
         setup.services[setup.target].rotate()
-        await harness.seal_manager.watch.check_health()
+        await harness.seal_manager.health_monitor.check_health()
         setup.services[setup.target].versions[0] = None  # everything is wrapped with the new key version
     await harness.seal_manager.seal()
     assert (await harness.unseal(*setup.keys[1:]))["sealed"] is False
@@ -355,7 +355,7 @@ async def test_sealed_node_polls_for_a_migration_by_another_node(setup):
             await other.seal_manager.stop()
 
     await waiting.seal_manager.start(sleep)
-    await waiting.seal_manager.auto_unsealer._background.join()
+    await waiting.seal_manager.auto_unsealer._retry_tasks.join()
     assert delays == [10.0, 10.0, 10.0]
     assert waiting.seal_manager.is_sealed is (setup.target == "shamir")
     await waiting.seal_manager.stop()

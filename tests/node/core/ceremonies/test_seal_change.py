@@ -250,7 +250,7 @@ async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(n
     node.seal_manager.stage_seal(seal)
     await node.seal_manager.staged.adopt_if_current()
     assert node.seal_manager.key_store.seal is seal
-    await node.seal_manager.watch.check_health()
+    await node.seal_manager.health_monitor.check_health()
     assert (node.seal_manager.seal_unreachable_seconds, read_records(node)) == (0, before)
 
 
@@ -277,7 +277,7 @@ async def test_recovery_key_verifier_stays_current(node, old_kms, event):
         await node.seal_manager.maintain_seal()
     elif event == "kms-rotation":
         old_kms.rotate()
-        await node.seal_manager.watch.check_health()
+        await node.seal_manager.health_monitor.check_health()
     else:
         path = "rekey" if event == "root-rekey" else "rekey-recovery-key"
         nonce = (await node.request("PUT", f"{path}/init", {"secret_shares": 3, "secret_threshold": 2}))["nonce"]
@@ -292,7 +292,7 @@ async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_recove
     await node.seal_manager.maintain_seal_when_elected()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is None
     old_kms.failure = None
-    await node.seal_manager.watch.check_health()
+    await node.seal_manager.health_monitor.check_health()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is not None
 
 

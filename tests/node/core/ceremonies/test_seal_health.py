@@ -39,7 +39,7 @@ def read_key_ids(harness):
 
 
 async def test_outage_is_logged_once_and_its_duration_is_tracked(kms, harness):
-    watch = harness.seal_manager.watch
+    watch = harness.seal_manager.health_monitor
     assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
     kms.failure = SealUnavailable("connection refused")
     with capture_logs() as logs:
@@ -63,10 +63,10 @@ async def test_stored_keys_are_rewrapped_in_one_commit_after_a_kms_rotation(kms,
     assert read_key_ids(harness) == {"key:v1"}
     kms.rotate()
     before = harness.store.applied_index
-    assert await harness.seal_manager.watch.check_health() == HEALTHY_INTERVAL_SECONDS
+    assert await harness.seal_manager.health_monitor.check_health() == HEALTHY_INTERVAL_SECONDS
     assert read_key_ids(harness) == {"key:v2"}
     assert harness.store.applied_index == before + 1
-    await harness.seal_manager.watch.check_health()
+    await harness.seal_manager.health_monitor.check_health()
     assert harness.store.applied_index == before + 1
     kms.versions[0] = kms.versions[1]  # the old key version is destroyed
     await harness.seal_manager.stop()
@@ -83,7 +83,7 @@ async def test_stored_keys_are_rewrapped_after_a_restart(kms, harness):
     kms.rotate()
     restarted = CeremonyHarness(seal=kms.seal(), store=harness.store)
     await restarted.seal_manager.start()
-    await restarted.seal_manager.watch.check_health()
+    await restarted.seal_manager.health_monitor.check_health()
     assert read_key_ids(harness) == {"key:v2"}
     await restarted.seal_manager.stop()
 
@@ -94,7 +94,7 @@ async def test_standby_leaves_rewrapping_to_the_active_node(kms, harness, monkey
 
     kms.rotate()
     monkeypatch.setattr(harness.store.group, "admit", reject)
-    assert await harness.seal_manager.watch.check_health() == HEALTHY_INTERVAL_SECONDS
+    assert await harness.seal_manager.health_monitor.check_health() == HEALTHY_INTERVAL_SECONDS
     assert read_key_ids(harness) == {"key:v1"}
     monkeypatch.undo()
     await harness.seal_manager.maintain_seal()  # as when it becomes active
@@ -113,5 +113,5 @@ async def test_failed_rewrap_is_retried_at_the_short_interval(kms):
 async def test_sealed_node_does_not_rewrap(kms, harness):
     kms.rotate()
     await harness.seal_manager.seal()
-    await harness.seal_manager.watch.check_health()
+    await harness.seal_manager.health_monitor.check_health()
     assert read_key_ids(harness) == {"key:v1"}

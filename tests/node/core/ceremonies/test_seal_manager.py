@@ -232,7 +232,7 @@ async def test_previous_static_key_unseals_and_the_current_one_rewraps(unsealed_
     both = CeremonyHarness("static", {**rotated, "previous_key_id": "k1", "previous_key": "11" * 32}, store)
     await both.seal_manager.start()
     assert not both.seal_manager.is_sealed
-    await both.seal_manager.watch.check_health()
+    await both.seal_manager.health_monitor.check_health()
     store.barrier.seal()
     only_new = CeremonyHarness("static", rotated, store)
     await only_new.seal_manager.start()

@@ -225,7 +225,7 @@ async def test_request_completes_after_its_client_disconnects(resets):
         await node.core.started.wait()
         connection = await node.connection()
         disconnect(client, resets)
-        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_ended)
+        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_received_eof)
         assert len(node.listener.connections) == 1  # it still counts toward the limit and still has a deadline
         node.core.may_finish.set()
         await node.until(lambda: not node.listener.connections)
@@ -240,7 +240,7 @@ async def test_request_of_a_disconnected_client_still_times_out(resets):
         await node.core.started.wait()
         connection = await node.connection()
         disconnect(client, resets)
-        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_ended)
+        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_received_eof)
         node.sweep()
         await node.until(lambda: not node.listener.connections)
         assert node.core.finished == []
@@ -352,7 +352,7 @@ async def test_client_that_does_not_read_is_paused_and_disconnected():
         client = await node.connect(limit=1)
         connection = await node.connection()
         client.send(message("GET", "/v1/a") * 10_000)
-        await node.until(lambda: connection.stalled and not connection.transport.is_reading())
+        await node.until(lambda: connection.write_pause and not connection.transport.is_reading())
         node.sweep()  # the deadline is set whether or not a response was just sent
         assert len(node.core.requests) < 50
         assert connection.buffered_bytes < 1 << 20
@@ -371,14 +371,14 @@ async def test_slow_reader_receives_every_response():
         client = await node.connect(limit=1 << 22)
         client.send(message("GET", "/v1/a") * 30)
         connection = await node.connection()
-        await node.until(lambda: connection.stalled)
+        await node.until(lambda: connection.write_pause)
         for _ in range(30):
             assert len((await client.reply()).body) == 1 << 20
         assert await wait_until_idle(node, connection)
 
 
 async def wait_until_idle(node, connection):
-    await node.until(lambda: not connection.stalled and not connection.is_busy)
+    await node.until(lambda: not connection.write_pause and not connection.is_busy)
     return not connection.buffered_bytes
 
 

@@ -43,7 +43,7 @@ async def test_idle_connection_is_evicted_only_after_ten_seconds():
         idle = await node.connect()
         assert await idle.is_alive()
         assert await (await node.connect()).is_closed()
-        (await node.connection()).since -= 11
+        (await node.connection()).last_active_at -= 11
         assert await (await node.connect()).is_alive()
         assert await idle.is_closed()
 

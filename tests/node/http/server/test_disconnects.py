@@ -83,7 +83,7 @@ async def test_running_login_responds_to_a_half_closed_client(monkeypatch):
             await node.until(started.is_set)
             client.writer.write_eof()
             connection = await node.connection()
-            await node.until(lambda: connection.has_ended)
+            await node.until(lambda: connection.has_received_eof)
             release.set()
             assert (await client.reply()).status == 200
         finally:
