@@ -186,7 +186,9 @@ def _build_wrapping(
     def find_approvals(token: str) -> ApprovalStep | None:
         return None if (home := links.find_home(token)) is None else home.approvals
 
-    scope, now, key_view = links.scope, node.now, node.barrier.view("core/")
+    scope = links.scope
+    now = node.now
+    key_view = node.barrier.view("core/")
     wrapping = ResponseWrapper(scope, tokens, now, lambda: node.config.api_addr, key_view, find_wrapper)
     store = ApprovalStore(scope, tokens, wrapping, now)
     events = ScopedEventSender(node.event_log, links.namespace)

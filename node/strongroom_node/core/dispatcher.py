@@ -89,7 +89,8 @@ class RequestDispatcher:
 
     async def _track_request(self, request: Request, runner: RequestRunner) -> Response | None:
         self._in_flight[request.id] = (self._components.now(), request)
-        started_at, response = time.perf_counter(), None
+        started_at = time.perf_counter()
+        response = None
         try:
             response = await runner(request)
         except WriteFenced as error:

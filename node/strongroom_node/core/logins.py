@@ -95,7 +95,8 @@ class LoginProcessor:
         Raises BadRequest if no such login is pending or its user or role has changed, and PermissionDenied with the
         reasons if a credential is wrong.
         """
-        components, pending_login = self._components, self._pending_logins.get(login_id)
+        components = self._components
+        pending_login = self._pending_logins.get(login_id)
         mount = None if pending_login is None else components.mounts.get_by_accessor(pending_login.accessor)
         if pending_login is None or mount is None:
             raise BadRequest("invalid request ID")

@@ -69,7 +69,8 @@ class MountManager:
             components.lockout.delete_for_mount(mount.accessor)
         if undo_seconds > 0:
             await back_up_tasks(components, mount)
-            now, untainted_mount = components.now(), msgspec.structs.replace(mount, tainted=False)
+            now = components.now()
+            untainted_mount = msgspec.structs.replace(mount, tainted=False)
             entry = TrashedMount(mount=untainted_mount, disabled=now, expires=now + undo_seconds)
             await components.mounts.move_to_trash(tainted_mount, entry)
         else:

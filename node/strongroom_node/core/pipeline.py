@@ -212,19 +212,16 @@ class Pipeline:
             raise PermissionDenied
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
-            acl, path = (
-                self._components.acl_resolver.get_acl(entry, request.identity_policies, inline=False),
-                request.path,
-            )
+            acl = self._components.acl_resolver.get_acl(entry, request.identity_policies, inline=False)
+            path = request.path
         except PolicyNotCompiled:
-            acl, path = await self._components.acl_resolver.load_acl(entry, request.identity_policies), request.path
+            acl = await self._components.acl_resolver.load_acl(entry, request.identity_policies)
+            path = request.path
         if route is not None and declaration is not None and id(declaration) in route.names:
             spelling = route.find_spelling(declaration)
             if spelling is not None:
-                acl, path = (
-                    await self._components.acl_resolver.load_spelling(acl, spelling),
-                    spelling.canonicalize(path),
-                )
+                acl = await self._components.acl_resolver.load_spelling(acl, spelling)
+                path = spelling.canonicalize(path)
         decision: Decision = acl.check(
             request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
         )

@@ -20,10 +20,8 @@ _PREFIX: Final = ".trashed-tasks/"
 
 async def back_up_tasks(components: Components, mount: Mount) -> None:
     """Copy the tasks of a mount that is about to be moved to the trash, if an older node could delete them."""
-    tasks, backup = (
-        components.scope.view(f"lease/task/{mount.accessor}/"),
-        components.scope.view(mount.storage_prefix + _PREFIX),
-    )
+    tasks = components.scope.view(f"lease/task/{mount.accessor}/")
+    backup = components.scope.view(mount.storage_prefix + _PREFIX)
     if tasks.is_format_readable(_TRASH_FORMAT):
         return
     after = ""
@@ -38,15 +36,14 @@ async def back_up_tasks(components: Components, mount: Mount) -> None:
 
 async def restore_tasks(components: Components, mount: Mount) -> None:
     """Schedule the tasks of the backup that no longer exist. Call this before the mount is restored."""
-    tasks, backup = (
-        TaskStore(LeaseIndex(components.scope), components.now),
-        components.scope.view(mount.storage_prefix + _PREFIX),
-    )
+    tasks = TaskStore(LeaseIndex(components.scope), components.now)
+    backup = components.scope.view(mount.storage_prefix + _PREFIX)
     after = ""
     while keys := backup.walk("", after, PAGE_SIZE):
         with backup.transaction() as tx:
             for key in keys:
-                task_key, encoded = f"{mount.accessor}/{key}", tx.get(key)
+                task_key = f"{mount.accessor}/{key}"
+                encoded = tx.get(key)
                 if encoded is not None and tx.at(tasks.view).get("task/" + task_key) is None:
                     tasks.put(tx, task_key, decode_task(encoded))
         await tx.commit()

@@ -53,7 +53,8 @@ class NamespaceUsage:
 
     def identify(self, path: str) -> SecretID | None:
         """Return the KV secret whose value an API path serves, whether or not it exists."""
-        mounts, prefix_end = self._mounts.all(), 0
+        mounts = self._mounts.all()
+        prefix_end = 0
         while prefix_end := path.find("/", prefix_end) + 1:
             if (mount := mounts.get(path[:prefix_end])) is not None:
                 prefix = "data/" if is_versioned_mount(mount) else ""
@@ -70,7 +71,8 @@ class NamespaceUsage:
 
     async def iter_leases(self, delay_factor: float) -> AsyncGenerator[OwnedLease, None]:
         """Yield every token and leased secret with its owner, idling `delay_factor` times as long as the scan works."""
-        leases, tokens = self._open_view("lease/id/"), self._open_view("token/")
+        leases = self._open_view("lease/id/")
+        tokens = self._open_view("token/")
         async for lease_ids in iter_key_pages(leases, "", delay_factor):
             for lease_id in lease_ids:
                 if (lease := read_owned_lease(leases, tokens, lease_id, self._mounts.all())) is not None:
@@ -92,7 +94,8 @@ class NamespaceUsage:
     async def maintain(self) -> None:
         """Merge and expire counters, and take a census if one is due. Called only after new counters were stored."""
         await self.counters.compact(self.last_reads.record)
-        now, last_census_time = int(self._now()), max(self.censuses.list_times(), default=0)
+        now = int(self._now())
+        last_census_time = max(self.censuses.list_times(), default=0)
         if now < last_census_time + INTERVAL_SECONDS:
             return
         sizes = await self.count_records(BACKGROUND_DELAY_FACTOR)

@@ -241,7 +241,8 @@ class ResponseWrapper:
         if entry.policies != (WRAPPING,):
             raise BadRequest("the token of a request that needs approval cannot be rewrapped")
         cubbyhole_tx = tx.at(self._cubbyholes)
-        stored_response, record = cubbyhole_tx.get(f"{entry.key}/response"), cubbyhole_tx.get(f"{entry.key}/wrapinfo")
+        stored_response = cubbyhole_tx.get(f"{entry.key}/response")
+        record = cubbyhole_tx.get(f"{entry.key}/wrapinfo")
         if stored_response is None or record is None:
             raise BadRequest(NO_WRAP_INFO_MESSAGE)
         self._tokens.remove_in(tx, entry.key)
@@ -298,10 +299,8 @@ class ResponseWrapper:
             # The claims are decoded only after the signature is verified.
             if len(raw_signature) != 2 * _COORDINATE_BYTES or header != _JWT_HEADER:
                 return token
-            r, s = (
-                int.from_bytes(raw_signature[:_COORDINATE_BYTES], "big"),
-                int.from_bytes(raw_signature[_COORDINATE_BYTES:], "big"),
-            )
+            r = int.from_bytes(raw_signature[:_COORDINATE_BYTES], "big")
+            s = int.from_bytes(raw_signature[_COORDINATE_BYTES:], "big")
             key.public_key().verify(encode_dss_signature(r, s), message.encode(), ec.ECDSA(hashes.SHA512()))
             claims = msgspec.json.decode(_decode_base64url(body), type=dict)
         except (ValueError, InvalidSignature, msgspec.MsgspecError):

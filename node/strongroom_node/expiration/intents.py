@@ -45,7 +45,8 @@ def require_owner(request: Request) -> TokenEntry:
 
 def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: float) -> tuple[Lease, list[str]]:
     """Compute a secret's lease and the warnings for the caller. `limits` are the mount's."""
-    owner, mount = require_owner(request), request.mount
+    owner = require_owner(request)
+    mount = request.mount
     if mount is None:
         raise Internal("a lease needs a mount")
     granted_ttl = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
@@ -53,7 +54,8 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
     if owner.type == "batch":
         # A batch token cannot be revoked, so its leases must not outlive it.
         expiry_limit = owner.expire_time
-        expire_time, ttl = min(expire_time, expiry_limit), min(ttl, expiry_limit - now)
+        expire_time = min(expire_time, expiry_limit)
+        ttl = min(ttl, expiry_limit - now)
     path = request.path.rstrip("/")
     is_guest = owner.namespace != request.resolved_namespace.token_home
     lease = Lease(

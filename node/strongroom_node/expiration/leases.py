@@ -113,7 +113,8 @@ class LeaseStore:
         response = await renew_secret(lease, increment)
         if response is None or response.secret is None:
             return response
-        now, secret = self.now(), response.secret
+        now = self.now()
+        secret = response.secret
         requested_ttl = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
         granted_ttl = compute_ttl(requested_ttl, limits(lease.path), lease.issue_time, now)
         expire_time = (

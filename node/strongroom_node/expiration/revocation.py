@@ -248,7 +248,8 @@ class LeaseRevoker:
 
     async def mark_held(self, leases: Iterable[Lease]) -> None:
         """Mark leases as held until their system has capacity. This costs one write per lease and hour."""
-        now, held_leases = self._now(), list(leases)
+        now = self._now()
+        held_leases = list(leases)
 
         def mark_lease(tx: Transaction, candidate: Lease) -> None:
             lease = self._index.get_in_transaction(tx, candidate.id)

@@ -70,7 +70,8 @@ class RevocationQueues:
         """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
         if self._wait_budget_seconds <= 0:
             return False
-        key, started_at = _get_system_key(lease), time.monotonic()
+        key = _get_system_key(lease)
+        started_at = time.monotonic()
         queue = self._queues[key]
         self._start_worker(key, queue)
         try:

@@ -214,10 +214,8 @@ class TaskRunner:
                     raise
                 attempts = task.attempts + 1
                 _log.warning("task failed", task=key, attempts=attempts, error=type(error).__name__)
-                due_time, error_text = (
-                    self._now() + RETRY_BACKOFF.compute_delay(attempts),
-                    str(error)[:ERROR_CHARACTERS_MAX],
-                )
+                due_time = self._now() + RETRY_BACKOFF.compute_delay(attempts)
+                error_text = str(error)[:ERROR_CHARACTERS_MAX]
                 next_task = replace(task, at=due_time, attempts=attempts, error=error_text)
             await self._store_outcome(key, task, next_task)
         except StorageError as error:

@@ -144,10 +144,8 @@ def build_request(
         elif body:  # `null` or invalid JSON, which can be rejected without a token
             data = decode_small_body(body, content_type)
     else:
-        operation, data = (
-            Operation.READ if method == "GET" and not fields else _resolve_operation(method, fields),
-            fields,
-        )
+        operation = Operation.READ if method == "GET" and not fields else _resolve_operation(method, fields)
+        data = fields
         if operation in LISTS and not path.endswith("/"):
             path += "/"
     options = head.sender

@@ -86,7 +86,8 @@ class PeerRequests:
         self, peers: PeerHandlers, gateway: Gateway, forwarded: ForwardedRequest
     ) -> ForwardedResponse | None:
         """Handle a message that a standby serves too. Return None for any other kind."""
-        core, kind = self._core, forwarded.header.get(KIND)
+        core = self._core
+        kind = forwarded.header.get(KIND)
         if kind in KINDS_FOR_ALL_MEMBERS:
             return await peers.handle_peer_message(forwarded)
         if kind in seal_peers.REQUEST_KINDS:

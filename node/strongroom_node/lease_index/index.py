@@ -121,7 +121,8 @@ class LeaseIndex:
 
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
-        index_tx, old_records = tx.at(self.view), {} if before is None else build_records(before)
+        index_tx = tx.at(self.view)
+        old_records = {} if before is None else build_records(before)
         new_records = build_records(lease)
         for key in old_records.keys() - new_records.keys():
             index_tx.delete(key)

@@ -95,7 +95,8 @@ class Boundary:
             return await runtime.pipeline.handle(request, route)
         runtime.guard.lineage = lineage
         runtime.users += 1
-        request_reset, namespace_reset = CURRENT_REQUEST.set(request), CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
+        request_reset = CURRENT_REQUEST.set(request)
+        namespace_reset = CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
         try:
             return await runtime.pipeline.handle(request, route)
         finally:
@@ -115,7 +116,8 @@ class Boundary:
         self, request: Request, endpoint: str, addressed: Lineage, home: Lineage
     ) -> Response | None:
         """Look up a mount in the caller's home, and return its path relative to the namespace that was addressed."""
-        path, prefix = request.path, addressed.namespace.build_prefix(home.namespace)
+        path = request.path
+        prefix = addressed.namespace.build_prefix(home.namespace)
         request.namespace, request.path = home.header, endpoint + path.removeprefix(endpoint + prefix)
         try:
             response = await self._handle_in_namespace(request)

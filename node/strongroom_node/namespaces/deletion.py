@@ -69,7 +69,8 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
 
 async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:
     """Delete the data, and then the record in a transaction that finds no data left."""
-    commits, is_purged = CommitPipeline(tree.node.lease_pacer), False
+    commits = CommitPipeline(tree.node.lease_pacer)
+    is_purged = False
     while not is_purged:
         await commits.wait_for_slot()
         with components.scope.view("").transaction() as tx:

@@ -191,7 +191,8 @@ class Descendants:
 
     def _write_initial_records(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Write the built-in mounts, the default policy and the token salt, without opening the namespace."""
-        scope, now = self._store.create_scope(record.id), self._tree.node.now
+        scope = self._store.create_scope(record.id)
+        now = self._tree.node.now
         mounts = MountTable(scope, self._tree.root.components.mounts.default_limits)
         for mount in build_default_mounts(now()):
             mounts.put_in(tx, mount)

@@ -130,10 +130,12 @@ class TenantACLResolver(ACLResolver):
 
     def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:
         """Return a guest's entity as each namespace below its home sees it, down to this one."""
-        links, home = self._links, self._links.ancestors.get(entry.namespace)
+        links = self._links
+        home = self._links.ancestors.get(entry.namespace)
         if home is None or not entry.entity_id:
             return []
-        entity, memberships = links.open_ancestor(home).identity.resolve(entry.entity_id), []
+        entity = links.open_ancestor(home).identity.resolve(entry.entity_id)
+        memberships = []
         for namespace in links.ancestors.values():
             if len(namespace.path) > len(home.path):
                 components = links.open_ancestor(namespace)

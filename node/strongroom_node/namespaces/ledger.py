@@ -192,7 +192,8 @@ class Ledger:
     async def advance_due_times(self, seconds: float) -> None:
         """Make work due immediately if it is scheduled within `seconds`. Its visit recomputes the time."""
         now = self._now()
-        after, end = build_due_key(now, "~"), build_due_key(now + seconds, "~")
+        after = build_due_key(now, "~")
+        end = build_due_key(now + seconds, "~")
         while keys := [key for key in self._due_index.walk("", after, _ADVANCE_BATCH_SIZE) if key < end]:
             with self._due_index.transaction() as tx:
                 for key in keys:
@@ -208,7 +209,8 @@ class Ledger:
 
     def close(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete the entry of an emptied namespace, and subtract what is left of its usage from its ancestors."""
-        entries, entry = tx.at(self._entries), self.get(record.id, tx)
+        entries = tx.at(self._entries)
+        entry = self.get(record.id, tx)
         self._add_to_ancestors(entries, record, Usage(namespaces=-1).add(entry.usage, -1))
         self._put_entry(entries, record.id, entry, LedgerEntry())
         entries.delete(record.id)

@@ -80,7 +80,8 @@ class TreeLinks:
 
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return the token tree of a descendant without opening it; the ledger schedules what the tree makes due."""
-        tree, lineage = self._tree, self._tree.store.find_by_id(namespace_id)
+        tree = self._tree
+        lineage = self._tree.store.find_by_id(namespace_id)
         if lineage is None or lineage.is_tainted:
             return None
         scope = tree.store.create_scope(namespace_id)

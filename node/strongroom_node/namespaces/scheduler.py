@@ -157,7 +157,8 @@ class NamespaceScheduler:
             elif await advance_deletion(self._tree, runtime, record):
                 return math.inf
         with self._store.transaction() as tx:
-            current_record, now = self._store.get(record.id, tx), self._now()
+            current_record = self._store.get(record.id, tx)
+            now = self._now()
             if current_record is None:
                 return math.inf
             # A namespace with more work goes to the end of the queue, and nearby expiries share a visit.
@@ -170,7 +171,8 @@ class NamespaceScheduler:
         return due
 
     async def _run_periodic_work(self, record: NamespaceRecord) -> None:
-        writes, due = self._ledger.get(record.id).writes, math.inf
+        writes = self._ledger.get(record.id).writes
+        due = math.inf
         if not record.tainted:
             with self._tree.keep_open(record.id) as runtime:
                 due = await runtime.periodic.run_hooks()

@@ -29,7 +29,8 @@ async def list_accessible_paths(
                 try:
                     with descendants.keep_open(child.id) as child_components:
                         child_acl = await child_components.acl_resolver.load_acl(entry, identity_policies)
-                        child_base_path, child_entity = child.path, _resolve_entity(child_components, entry)
+                        child_base_path = child.path
+                        child_entity = _resolve_entity(child_components, entry)
                 except NotFound:  # deleted in the meantime
                     continue
             if child_acl.has_mount_access(child.path[len(child_base_path) :]):

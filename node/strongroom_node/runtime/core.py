@@ -89,12 +89,10 @@ class Core:
         self.namespaces = NamespaceTree(self._create_services(settings, monotonic))
         root = self.namespaces.root
         self.components = components = root.components
-        self.mount_manager, self.logins, self.pipeline, self.periodic = (
-            root.mount_manager,
-            root.logins,
-            root.pipeline,
-            root.periodic,
-        )
+        self.mount_manager = root.mount_manager
+        self.logins = root.logins
+        self.pipeline = root.pipeline
+        self.periodic = root.periodic
         self.background = LoopSupervisor()  # runs while the node is unsealed
         self.duties = LoopSupervisor()  # runs while this node is active
         self.lifetime_tasks = LoopSupervisor()  # runs until the node stops

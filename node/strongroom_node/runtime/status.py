@@ -26,7 +26,8 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
 
 def build_snapshot_origin(components: Components, seal_manager: SealManager) -> SnapshotSource:
     """Return the origin metadata for a snapshot taken on this node."""
-    info, seal = get_node_info(components), seal_manager.get_seal_status()
+    info = get_node_info(components)
+    seal = seal_manager.get_seal_status()
     shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
     return SnapshotSource(PRODUCT_VERSION, info.cluster_id, info.cluster_name, shares)
 

@@ -34,7 +34,8 @@ def draft_login_token(
         ttl=params.ttl, period=params.period, max_ttl=params.max_ttl, explicit_max_ttl=params.explicit_max_ttl
     )
     granted_ttl = compute_ttl(requested_ttl, context.limits, now, now)
-    token_type, warnings = _resolve_token_type(params, context.token_type), list(granted_ttl.warnings)
+    token_type = _resolve_token_type(params, context.token_type)
+    warnings = list(granted_ttl.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,

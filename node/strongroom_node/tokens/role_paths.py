@@ -12,7 +12,8 @@ from strongroom_node.tokens.roles import FIELDS, ROLES, TokenRole, describe_role
 
 async def write_role(engine: TokenEngine, request: Request) -> Response | None:
     """Create a role, or update the fields that the request provides."""
-    name, warnings = request.fields["role_name"], list[str]()
+    name = request.fields["role_name"]
+    warnings = list[str]()
     if not name.strip():
         raise BadRequest("role name cannot be empty")
     max_ttl = engine.support.get_mount_ttl_limits("auth/token/").max

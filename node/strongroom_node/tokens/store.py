@@ -264,7 +264,8 @@ class TokenStore:
             raise Unavailable("the token store is not ready")
         is_custom_id = bool(token)
         token = token or ids.generate_service_token() + self._suffix
-        key, accessor = ids.hash_token(self._salt, token), ids.generate_accessor() + self._suffix
+        key = ids.hash_token(self._salt, token)
+        accessor = ids.generate_accessor() + self._suffix
         if is_custom_id and token_tx.get("id/" + key) is not None:
             raise BadRequest("cannot create a token with a duplicate ID")
         expire_time = draft.expire_time or (draft.creation_time + draft.creation_ttl if draft.creation_ttl else 0.0)

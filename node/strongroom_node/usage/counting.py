@@ -100,7 +100,9 @@ class ProcessCounters:
 
     def drain(self) -> Iterator[tuple[str, Counter]]:
         """Reset the counts at once, and return them with their namespace IDs. All get the times of the interval."""
-        by_caller, first_time, last_time = self._by_caller, self._first_request_time, int(self._now())
+        by_caller = self._by_caller
+        first_time = self._first_request_time
+        last_time = int(self._now())
         self._by_caller, self._size = {}, 0
         self.by_token.clear()
         return (
@@ -165,7 +167,8 @@ class RequestCounter:
     def _count_uncached(self, request: Request) -> None:
         declaration, entry = request.declaration, request.auth
         if entry is None or (declaration is not None and declaration.unauthenticated):
-            entry, counts = None, self._process.get_counts(self._namespace_id, ANONYMOUS)
+            entry = None
+            counts = self._process.get_counts(self._namespace_id, ANONYMOUS)
         else:
             counts = self._select_counts(entry, request.operation, is_allowed=request.is_allowed)
         if entry is not None and declaration is not None and not declaration.opaque:

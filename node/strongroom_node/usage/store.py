@@ -114,7 +114,8 @@ def _create_name(resolution: int, start: int) -> RecordName:
 
 def _encode_records(counters: list[Counter]) -> list[bytes]:
     """Encode a chunk as one record, or as several if unusually long keys make it too large."""
-    record, middle = encode_chunk(counters), len(counters) // 2
+    record = encode_chunk(counters)
+    middle = len(counters) // 2
     if len(record) <= VALUE_BYTES_MAX or not middle:
         return [record]
     return _encode_records(counters[:middle]) + _encode_records(counters[middle:])
@@ -122,7 +123,8 @@ def _encode_records(counters: list[Counter]) -> list[bytes]:
 
 async def _encode_period(table: CounterTable) -> AsyncIterator[bytes]:
     """Yield the records of an hour or day. Counters beyond the size limit become overflow counters."""
-    size, overflow = 0, CounterTable(0)
+    size = 0
+    overflow = CounterTable(0)
     for chunk in table.iter_chunks():
         if size >= PERIOD_BYTES_MAX:
             overflow.add(chunk)

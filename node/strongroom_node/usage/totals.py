@@ -96,7 +96,8 @@ class CounterTable:
         """Add counters to the totals."""
         totals = self.totals
         for counter_key, total in counters:
-            key, current_total = counter_key, totals.get(counter_key)
+            key = counter_key
+            current_total = totals.get(counter_key)
             if current_total is None and len(totals) >= self.size_max:
                 key = CounterKey(key.caller, key.operation, truncate_path(key.path), PathKind.OVERFLOW, key.is_allowed)
                 if key not in totals and len(totals) >= self.size_max + OVERFLOW_COUNTERS_MAX:

@@ -66,7 +66,8 @@ class Approvers:
     def _resolve_context(self, participant: Participant, namespace: str) -> IdentityContext | None:
         """Return an active entity as a namespace sees it; None also if the entity's home is below that namespace."""
         homes = list(self._stores)
-        home_depth, target_depth = homes.index(participant.namespace), homes.index(namespace)
+        home_depth = homes.index(participant.namespace)
+        target_depth = homes.index(namespace)
         if not participant.entity_id or home_depth > target_depth:
             return None
         entity = self._stores[participant.namespace].resolve(participant.entity_id)

@@ -276,7 +276,8 @@ class RootKeyStore:
 
     async def authenticate_offline(self, key: bytes) -> None:
         """Authenticate like `authenticate`, but without the seal if the recovery key has a current verifier."""
-        blob, verifier = self.barrier.get_plain(RECOVERY_KEY_PATH), self._read_current_verifier()
+        blob = self.barrier.get_plain(RECOVERY_KEY_PATH)
+        verifier = self._read_current_verifier()
         if blob is None or verifier is None:
             await self.authenticate(key)
         elif not hmac.compare_digest(verifier, build_verifier(self.barrier.keys.root_key(), blob, key)):
@@ -328,7 +329,8 @@ class RootKeyStore:
 
     def _select_active_seal(self) -> Seal | None:
         """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
-        stored_type, old_seal = self._read_seal_type(), self.old_seal
+        stored_type = self._read_seal_type()
+        old_seal = self.old_seal
         if (
             old_seal is not None
             and old_seal.kind == stored_type
@@ -352,7 +354,8 @@ class RootKeyStore:
         config = self._read_config(path)
         if not config:
             return NO_PLAN
-        shares, threshold = config.get("shares"), config.get("threshold")
+        shares = config.get("shares")
+        threshold = config.get("threshold")
         if not isinstance(shares, int) or not isinstance(threshold, int):
             raise StoreCorrupt(f"{path} is not readable: restore a snapshot")
         return SharePlan(shares, threshold)

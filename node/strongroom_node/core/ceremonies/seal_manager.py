@@ -270,7 +270,8 @@ class SealManager:
         keys = await generate_keys(init_request, self.key_store)
         self._share_plan_known.set()
         log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.plan.shares)
-        token, warnings = "", list(init_request.warnings)
+        token = ""
+        warnings = list(init_request.warnings)
         try:
             await self._unseal_barrier(keys.root_key)
             token = await self._create_root_token()

@@ -295,7 +295,9 @@ class HTTPConnection(asyncio.Protocol):
         """Complete the upgrade, and give the transport to a WebSocket until that closes."""
         from strongroom_node.http.server.websocket import WebSocketConnection  # noqa: PLC0415 -- loads wsproto
 
-        listener, transport, websocket = self._listener, self.transport, WebSocketConnection(self.transport)
+        listener = self._listener
+        transport = self.transport
+        websocket = WebSocketConnection(self.transport)
         try:
             if self.has_received_eof or self.write_pause is not None or self.state is not states.RESPONDING:
                 return  # the client is not waiting for the handshake to complete

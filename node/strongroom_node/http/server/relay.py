@@ -70,7 +70,8 @@ class _ClientEnd(_RelayEnd):
 
 async def relay_connection(connection: "HTTPConnection", received_bytes: bytes, relay_socket: socket.socket) -> None:
     """Relay the connection through `relay_socket` until both sides have closed. `received_bytes` was already read."""
-    client_end, process_end = _ClientEnd(connection), _RelayEnd()
+    client_end = _ClientEnd(connection)
+    process_end = _RelayEnd()
     client_end.other, process_end.other = process_end, client_end
     connection.deadline = 0.0
     try:

@@ -159,7 +159,8 @@ class Responder(ABC):
         self, request: Request, target: str, chroot: str
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Handle a request below the listener's `chroot` namespace, if any, and echo the namespace that it names."""
-        requested_namespace, namespace_header = request.namespace, request.headers.get(NAMESPACE_HEADER, "")
+        requested_namespace = request.namespace
+        namespace_header = request.headers.get(NAMESPACE_HEADER, "")
         if chroot:
             headers = CIMultiDict(request.headers)
             headers[CHROOT_HEADER] = chroot

@@ -48,7 +48,8 @@ def _read_v1(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
     if len(fields) != 6 or fields[1] not in {b"TCP4", b"TCP6"}:
         raise ProxyHeaderInvalid("malformed header")
     try:
-        source, version = ip_address(fields[2].decode("ascii")), 4 if fields[1] == b"TCP4" else 6
+        source = ip_address(fields[2].decode("ascii"))
+        version = 4 if fields[1] == b"TCP4" else 6
         ip_address(fields[3].decode("ascii"))
     except ValueError as error:
         raise ProxyHeaderInvalid("malformed address") from error

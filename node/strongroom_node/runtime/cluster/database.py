@@ -275,7 +275,8 @@ class DatabaseBackend(ClusterComponents):
         self.statuses.record_echo(node_id, payload)
         if self.is_frozen:
             return
-        echo, old_address = decode_echo(payload), self.roster.find(node_id).cluster_address
+        echo = decode_echo(payload)
+        old_address = self.roster.find(node_id).cluster_address
         is_moved = old_address not in {"", echo.cluster_address}
         if is_moved and not await has_left_address(
             self.store.peer_connections, node_id, old_address.removeprefix("https://"), echo

@@ -53,7 +53,8 @@ class RaftBackend(RaftCluster):
 
     def list_standbys(self) -> Standbys:
         """List the other voters. They must form a quorum without this node."""
-        members, servers = self.log.members, self.autopilot.state()["servers"]
+        members = self.log.members
+        servers = self.autopilot.state()["servers"]
         addresses = {node_id: members.addresses[node_id] for node_id in members.voters if node_id != self.node_id}
         unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
         return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
