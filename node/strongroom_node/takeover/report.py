@@ -17,11 +17,6 @@ class SourceInfo:
     cluster_name: str
     raft_index: int
 
-    @property
-    def is_openbao(self) -> bool:
-        """Return whether OpenBao has run on the storage. It may still hold records that Vault wrote."""
-        return self.product == "OpenBao"
-
 
 @dataclass(slots=True)
 class Report:
