@@ -24,7 +24,7 @@ CALL_TIMEOUT_SECONDS: Final = 10.0
 """Covers a login and one operation. A smart card needs a few seconds, and a KMS some milliseconds."""
 
 QUEUE_TIMEOUT_SECONDS: Final = 10.0
-"""How long a call waits for its turn. With the call itself, this is well within a client's usual timeout of 60 s."""
+"""How long a call may be queued. With the call itself, this is well within a client's usual timeout of 60 s."""
 
 INLINE_BYTES_MAX: Final = 64 << 10
 """Longer data is hashed in a thread. Hashing this much takes less time than the switch to a thread."""
@@ -34,14 +34,19 @@ class KeyBackend:
     """The client of one version of a configuration. Each method takes the stored values of a key."""
 
     def __init__(
-        self, name: str, provider: Provider, client: KeyClient, system: SystemView, track: Callable[[], Connection]
+        self,
+        name: str,
+        provider: Provider,
+        client: KeyClient,
+        system: SystemView,
+        get_connection: Callable[[], Connection],
     ) -> None:
-        """Wrap a client. `track` returns the current health tracker of the configuration."""
+        """Wrap a client. `get_connection` returns the current health tracker of the configuration."""
         self._name = name
         self._provider = provider
         self._client = client
         self._system = system
-        self._track = track
+        self._get_connection = get_connection
         self._slots = asyncio.Semaphore(provider.concurrent_calls_max)
 
     async def fetch_public_key(self, values: dict[str, Any]) -> ExternalPublicKey | None:
@@ -64,7 +69,7 @@ class KeyBackend:
         except InvalidSignature:
             await self._require_same_key(values, public_key)
             reason = "its signature is invalid; the key may be restricted to another hash or padding"
-            raise UpstreamFailed(self._add_name(reason)) from None
+            raise UpstreamFailed(self._format_error(reason)) from None
         except (BadRequest, UpstreamFailed):  # a key of another type rejects the algorithm
             await self._require_same_key(values, public_key)
             raise
@@ -90,29 +95,29 @@ class KeyBackend:
         current_key = await self.fetch_public_key(values)
         if type(current_key) is not type(public_key) or current_key != public_key:
             reason = "the key was replaced by another one under the same name; restore it, or use a new reference"
-            raise ExternalKeyReplaced(self._add_name(reason))
+            raise ExternalKeyReplaced(self._format_error(reason))
 
     @asynccontextmanager
     async def _call(self, operation: str) -> AsyncIterator[None]:
-        connection = self._track()
+        connection = self._get_connection()
         connection.require()
         with connection.track_waiting():
             try:
                 async with asyncio.timeout(QUEUE_TIMEOUT_SECONDS):
                     await self._slots.acquire()
             except TimeoutError:
-                raise Unavailable(self._add_name("it is too slow for the number of requests")) from None
+                raise Unavailable(self._format_error("it is too slow for the number of requests")) from None
         try:
             with connection.track_call(operation), translate_client_errors():
                 async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                     yield
         except (BadRequest, SystemRejected, UpstreamFailed) as error:
             error_type = next(kind for kind in (BadRequest, SystemRejected, UpstreamFailed) if isinstance(error, kind))
-            raise error_type(self._add_name(error.messages[0])) from None
+            raise error_type(self._format_error(error.messages[0])) from None
         finally:
             self._slots.release()
 
-    def _add_name(self, reason: str) -> str:
+    def _format_error(self, reason: str) -> str:
         return f'the HSM or KMS "{self._name}": {reason}'
 
 

@@ -20,8 +20,9 @@ Settings: TypeAlias = Mapping[str, Any]
 class KeyClient(Protocol):
     """The client of one configuration. Its caller enforces the deadline, and verifies signatures.
 
-    Raise SystemUnreachable only for what concerns all keys, because further calls then fail fast. An input that the HSM
-    rejects is a BadRequest, or one caller could interrupt all others. Rejected credentials are SystemRejected.
+    Raise SystemUnreachable only for a failure that affects all keys, because further calls then fail fast. Raise
+    BadRequest for an input that the HSM rejects; otherwise one caller could block all others. Raise SystemRejected for
+    rejected credentials.
     """
 
     async def check_login(self) -> None:
@@ -45,7 +46,7 @@ class KeyClient(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ProviderContext:
-    """What a client may use of the node. `pkcs11_libraries` are the paths in the server's configuration, by name."""
+    """The node's services for a client. `pkcs11_libraries` are the paths in the server's configuration, by name."""
 
     system: SystemView
     pkcs11_libraries: Mapping[str, str]

@@ -73,12 +73,12 @@ class ExternalKeyService:
             # Concurrent callers must share one limit. The client that is dropped here has no connection yet.
             if name not in self._backends or self._backends[name][0] != version:
                 self.close_backend(name)
-                track = partial(self._get_connection, PREFIX + name)
-                self._backends[name] = version, KeyBackend(PREFIX + name, provider, client, system, track)
+                get_connection = partial(self._get_connection, PREFIX + name)
+                self._backends[name] = version, KeyBackend(PREFIX + name, provider, client, system, get_connection)
         return self._backends[name][1]
 
     async def probe(self, name: str, system: SystemView) -> None:
-        """Call an HSM about its first key, so that its health is known even while no mount uses it."""
+        """Query an HSM for its first key, so that its health is known even while no mount uses it."""
         for key_name in self.view.list_page(f"{KEYS.prefix}{name}/", "", 1):
             if (key := KEYS.get(self.view, f"{name}/{key_name}")) is not None:
                 with suppress(RequestError):  # the health tracker has recorded it

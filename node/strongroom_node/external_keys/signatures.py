@@ -1,4 +1,4 @@
-"""What an HSM is to sign, and the conversion and verification of what it returns."""
+"""The signing input for an HSM, and the conversion and verification of its signatures and public keys."""
 
 from dataclasses import dataclass
 from typing import Final

@@ -1,4 +1,4 @@
-"""Set up a backend in a plugin process, and find out what kind of plugin a process is."""
+"""Set up a backend in a plugin process, and identify a process's plugin kind and version."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

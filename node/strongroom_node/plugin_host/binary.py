@@ -21,7 +21,7 @@ class HostSettings:
 
 @dataclass(frozen=True, slots=True)
 class PluginBinary:
-    """What to execute for a plugin. Equal binaries share a process if the plugin multiplexes."""
+    """A plugin's executable, arguments and environment. Equal binaries share a process if the plugin multiplexes."""
 
     name: str
     kind: str

@@ -1,20 +1,20 @@
-"""The errors of calls to external plugins, and the treatment of text that a plugin has written."""
+"""The errors of calls to external plugins, and the sanitizing of a plugin's text."""
 
 import re
 from typing import Final
 
 from strongroom_node.sdk.errors import Internal, SystemUnreachable
 
-TEXT_LENGTH_MAX: Final = 4096
-"""The characters that are kept of a plugin's error message, warning or log line."""
+TEXT_CHARACTERS_MAX: Final = 4096
+"""A plugin's error message, warning or log line is truncated to this length."""
 
-_UNIMPLEMENTED: Final = 12
+_GRPC_UNIMPLEMENTED: Final = 12
 _CONTROL_CHARACTERS: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def sanitize_text(text: str) -> str:
     """Truncate a plugin's text, and replace the characters that would control a terminal. Newlines and tabs stay."""
-    return _CONTROL_CHARACTERS.sub("\ufffd", text[:TEXT_LENGTH_MAX])
+    return _CONTROL_CHARACTERS.sub("\ufffd", text[:TEXT_CHARACTERS_MAX])
 
 
 class PluginUnavailable(SystemUnreachable):
@@ -44,4 +44,4 @@ class PluginCallRejected(Internal):
     @property
     def is_unimplemented(self) -> bool:
         """Return whether the plugin lacks the method, as one built with an older SDK may."""
-        return self.code == _UNIMPLEMENTED
+        return self.code == _GRPC_UNIMPLEMENTED

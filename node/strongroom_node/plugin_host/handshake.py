@@ -22,10 +22,10 @@ SERVER_NAME: Final = "localhost"
 _BACKEND_COOKIE: Final = {"VAULT_BACKEND_PLUGIN": "6669da05-b1c8-4f49-97d9-c8e5bed98e20"}
 _DATABASE_COOKIE: Final = {"VAULT_DATABASE_PLUGIN": "926a0820-aea2-be28-51d6-83cdf00e8edb"}
 
-_INHERITED: Final = frozenset(
+_INHERITED_VARIABLES: Final = frozenset(
     {"LANG", "LANGUAGE", "TZ", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"}
 )
-"""What a plugin inherits from the node, in upper or lower case, besides `LC_*`. The rest may hold a seal's key."""
+"""The variables that a plugin inherits, in upper or lower case, besides `LC_*`. Others may hold a seal's key."""
 
 
 class HandshakeInvalid(ValueError):
@@ -71,7 +71,9 @@ def build_environment(
 ) -> dict[str, str]:
     """Return a plugin's whole environment. Its catalog entry cannot override the variables of the protocol."""
     inherited = {
-        name: value for name, value in node_environment.items() if name.upper() in _INHERITED or name.startswith("LC_")
+        name: value
+        for name, value in node_environment.items()
+        if name.upper() in _INHERITED_VARIABLES or name.startswith("LC_")
     }
     return {
         **inherited,

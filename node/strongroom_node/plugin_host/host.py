@@ -1,4 +1,4 @@
-"""The plugin processes of a node: sharing, restarts with backoff, and their end with the node's term."""
+"""The plugin processes of a node: sharing, restarts with backoff, and shutdown when the node's term ends."""
 
 import asyncio
 import os
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
 
 RESTART_BACKOFF: Final = Backoff(1.0, 30.0)
 
-STABLE_SECONDS: Final = 60.0
+STABLE_UPTIME_SECONDS: Final = 60.0
 """A process that crashes after this time, or for the first time, is restarted without a delay."""
 
 PROCESSES_MAX: Final = 1024
-"""The plugin processes of a node. At 30 MB or more each, that is above what a node runs on purpose."""
+"""The limit on a node's plugin processes. At 30 MB or more each, no normal deployment reaches it."""
 
 _log = structlog.get_logger("plugin")
 
@@ -39,14 +39,14 @@ class PluginDescription(NamedTuple):
     version: str
 
 
-class _Failure(NamedTuple):
+class _StartFailure(NamedTuple):
     delay_seconds: float
     retry_at: float
     reason: str
 
 
 @dataclass(slots=True)
-class _Usage:
+class _ProcessUsage:
     """The users of a process. `term` is the one in which it started, and None if it is only inspected."""
 
     term: Hashable | None
@@ -74,8 +74,8 @@ class PluginHost:
         self.describe_cluster = describe_cluster
         self._get_term = get_term
         self._run_blocking = run_blocking
-        self._processes: dict[PluginProcess, _Usage] = {}
-        self._failures: dict[PluginBinary, _Failure] = {}
+        self._processes: dict[PluginProcess, _ProcessUsage] = {}
+        self._failures: dict[PluginBinary, _StartFailure] = {}
         self._start_locks: WeakValueDictionary[PluginBinary, asyncio.Lock] = WeakValueDictionary()
         self._stop_count = 0
         self._reload_count = 0
@@ -98,8 +98,10 @@ class PluginHost:
                 if usage.is_shared and usage.term == term and process.binary == binary and process.is_running:
                     return self._create_instance(process, owner)
             failure = self._failures.get(binary)
-            if failure is not None and (remaining := failure.retry_at - time.monotonic()) > 0:
-                raise PluginUnavailable(binary.name, f"{failure.reason}; the next start is in {remaining:.1f} s")
+            if failure is not None and (remaining_seconds := failure.retry_at - time.monotonic()) > 0:
+                raise PluginUnavailable(
+                    binary.name, f"{failure.reason}; the next start is in {remaining_seconds:.1f} s"
+                )
             try:
                 process = await self._start_process(binary, term)
             except PluginUnavailable as error:
@@ -111,7 +113,7 @@ class PluginHost:
             return self._create_instance(process, owner)
 
     async def inspect(self, binary: PluginBinary) -> PluginDescription:
-        """Run a plugin briefly to learn its kind and version. An empty `kind` tries all. Raises RequestError."""
+        """Run a plugin briefly to learn its kind and version. Without a `kind`, try each. Raises RequestError."""
         from strongroom_node.plugin_host import backend_setup  # noqa: PLC0415 -- not needed without plugins
 
         if not binary.kind:
@@ -138,13 +140,13 @@ class PluginHost:
         return len(selected)
 
     async def stop_stale_processes(self) -> None:
-        """End the processes that started in an earlier term."""
+        """Stop the processes that started in an earlier term."""
         term = self._get_term()
         stale = [process for process, usage in self._processes.items() if usage.term not in {None, term}]
         await asyncio.gather(*(process.stop() for process in stale))
 
     async def stop_processes(self) -> None:
-        """End all processes, including those that are starting."""
+        """Stop all processes, including those that are starting."""
         self._stop_count += 1
         await asyncio.gather(*(process.stop() for process in self._processes))
         self._failures.clear()
@@ -161,7 +163,7 @@ class PluginHost:
                 raise PluginUnavailable(binary.name, reason)
             process: PluginProcess = module.PluginProcess(binary, self._remove_process)
             process.spawn(executable.fileno(), self.settings.tmpdir)
-        usage = self._processes[process] = _Usage(term)
+        usage = self._processes[process] = _ProcessUsage(term)
         try:
             await process.connect()
         except BaseException:
@@ -194,12 +196,12 @@ class PluginHost:
             return
         if not process.has_crashed:
             self._failures.pop(process.binary, None)
-        elif process.binary in self._failures and now - usage.connected_at < STABLE_SECONDS:
+        elif process.binary in self._failures and now - usage.connected_at < STABLE_UPTIME_SECONDS:
             self._record_failure(process.binary, "it has crashed repeatedly")
         else:
-            self._failures[process.binary] = _Failure(0.0, now, "")
+            self._failures[process.binary] = _StartFailure(0.0, now, "")
 
     def _record_failure(self, binary: PluginBinary, reason: str) -> None:
         previous = self._failures.get(binary)
         delay = RESTART_BACKOFF.increase_delay(0.0 if previous is None else previous.delay_seconds)
-        self._failures[binary] = _Failure(delay, time.monotonic() + delay, reason)
+        self._failures[binary] = _StartFailure(delay, time.monotonic() + delay, reason)

@@ -1,4 +1,4 @@
-"""One user's share of a plugin process: a mount, or a database connection."""
+"""A plugin instance, which serves one mount or database connection in a possibly shared process."""
 
 import secrets
 from collections.abc import Awaitable, Callable
@@ -45,7 +45,7 @@ class PluginInstance:
 
     @property
     def is_alive(self) -> bool:
-        """Return whether the instance is usable. It never is again after a crash, a reload or the end of its term."""
+        """Return whether the instance is usable. A crash, a reload or the end of its term is final."""
         return not self._is_closed and self.process.is_running and self._is_term_current()
 
     async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- expiry starts a health check
@@ -60,7 +60,7 @@ class PluginInstance:
         return self._service_id
 
     async def close(self) -> None:
-        """Let the plugin release the instance's resources. The process ends with its last instance. Idempotent."""
+        """Let the plugin release the instance's resources. The last instance stops the process. Idempotent."""
         if self._is_closed:
             return
         self._is_closed = True

@@ -14,7 +14,7 @@ LINES_PER_SECOND_MAX: Final = 100
 LINE_BYTES_MAX: Final = 16 << 10
 
 FLOOD_DELAY_SECONDS: Final = 0.01
-"""The delay after each chunk that exceeds the rate. The plugin then waits for its pipe, and the node stays idle."""
+"""The delay after each chunk that exceeds the rate. The plugin then blocks on its pipe, and the node stays idle."""
 
 _LEVELS: Final = {"info": "info", "warn": "warning", "error": "error", "debug": "debug", "trace": "debug"}
 
@@ -47,15 +47,15 @@ class PluginLog:
         if (second := int(time.monotonic())) != self._second:
             self._second, self._line_count = second, 0
         pending = self._partial_lines.get(stream, b"") + chunk
-        complete, _, partial_line = pending.rpartition(b"\n")
+        complete_lines, _, partial_line = pending.rpartition(b"\n")
         self._partial_lines[stream] = partial_line[:LINE_BYTES_MAX]
-        allowed = LINES_PER_SECOND_MAX - self._line_count
-        if allowed >= 0:
-            lines = complete.split(b"\n", allowed)  # a chunk without a complete line counts as one
+        allowed_lines = LINES_PER_SECOND_MAX - self._line_count
+        if allowed_lines >= 0:
+            lines = complete_lines.split(b"\n", allowed_lines)  # a chunk without a complete line counts as one
             self._line_count += len(lines)
-            for line in filter(None, lines[:allowed]):
+            for line in filter(None, lines[:allowed_lines]):
                 level, text = parse_log_line(line[:LINE_BYTES_MAX])
                 getattr(_log, level)("plugin output", plugin=self._name, text=sanitize_text(text).replace("\n", " "))
-            if len(lines) > allowed:
+            if len(lines) > allowed_lines:
                 _log.warning("dropping plugin output", plugin=self._name, lines_per_second_max=LINES_PER_SECOND_MAX)
-        await asyncio.sleep(FLOOD_DELAY_SECONDS if allowed < 0 else 0)
+        await asyncio.sleep(FLOOD_DELAY_SECONDS if allowed_lines < 0 else 0)

@@ -1,4 +1,4 @@
-"""One running plugin: its start, its connection, its output and its end."""
+"""One running plugin: its start, its connection, its output and its shutdown."""
 
 import asyncio
 import itertools
@@ -36,17 +36,17 @@ EXIT_TIMEOUT_SECONDS: Final = 1.0
 """The time for a voluntary exit, and then for the supervisor's cleanup. Sealing waits for both."""
 
 CALLS_MAX: Final = 512
-"""The calls in flight to one process. It bounds the memory that a hanging plugin can hold."""
+"""The limit on calls in flight to one process. It bounds the memory that a hanging plugin can hold."""
 
 _HANDSHAKE_BYTES_MAX: Final = 8 << 10
 _CHUNK_BYTES: Final = 64 << 10
-_SUPERVISOR: Final = str(Path(__file__).with_name("supervisor.py"))
+_SUPERVISOR_SCRIPT: Final = str(Path(__file__).with_name("supervisor.py"))
 
 _log = structlog.get_logger("plugin")
 
 
 class PluginProcess:
-    """A plugin below its supervisor. `on_exit` is called once both have exited, and all resources are released."""
+    """A plugin and its supervisor. `on_exit` is called once both have exited, and all resources are released."""
 
     def __init__(self, binary: PluginBinary, on_exit: Callable[["PluginProcess"], None]) -> None:
         self.binary = binary
@@ -80,9 +80,9 @@ class PluginProcess:
                     node_end.setblocking(False)
                     sockets.append(resources.enter_context(node_end))
                     child_sockets.append(child_ends.enter_context(child_end).fileno())
-                self._lifeline, self._stdout, self._stderr = sockets
+                self._control_socket, self._stdout, self._stderr = sockets
                 self._supervisor = subprocess.Popen(  # noqa: S603 -- this interpreter, a number and our own paths
-                    [sys.executable, "-I", "-S", _SUPERVISOR, str(executable), self._directory],
+                    [sys.executable, "-I", "-S", _SUPERVISOR_SCRIPT, str(executable), self._directory],
                     stdin=child_sockets[0],
                     stdout=child_sockets[1],
                     stderr=child_sockets[2],
@@ -95,7 +95,7 @@ class PluginProcess:
             reason = f"cannot create its process or its directory in plugin_tmpdir: {error.strerror}"
             raise PluginUnavailable(self.binary.name, reason) from None
         self._tasks.spawn("stderr", self._relay_output("stderr", self._stderr))
-        self._exit = asyncio.create_task(self._release_after_exit(), name="plugin exit", context=Context())
+        self._exit_task = asyncio.create_task(self._release_after_exit(), name="plugin exit", context=Context())
 
     async def connect(self) -> None:
         """Complete the handshake. Raises PluginUnavailable, after which the caller stops the process."""
@@ -105,11 +105,11 @@ class PluginProcess:
         command = msgspec.json.encode([[self.binary.command, *self.binary.args], environment]) + b"\n"
         self._first_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._tasks.spawn("stdout", self._read_stdout(command))
-        outcomes: list[asyncio.Future[Any]] = [self._first_line, self._exit]
+        outcomes: list[asyncio.Future[Any]] = [self._first_line, self._exit_task]
         try:
             async with asyncio.timeout(START_TIMEOUT_SECONDS):
                 await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
-                if self._exit.done():
+                if self._exit_task.done():
                     raise PluginUnavailable(name, f"{self._exit_reason} before its handshake; see the server's log")
                 await self._open_channel(handshake.parse_handshake(self._first_line.result(), self.binary, environment))
         except TimeoutError:
@@ -119,14 +119,14 @@ class PluginProcess:
         except PluginFailed as error:
             raise PluginUnavailable(name, error.reason) from None
 
-    async def _open_channel(self, announced: handshake.Handshake) -> None:
-        tls = handshake.create_tls_context(self._credentials, announced.certificate, is_server=False)
-        self._server_tls = handshake.create_tls_context(self._credentials, announced.certificate, is_server=True)
-        channel = self._channel = PluginChannel(self.binary.name, announced.address, tls)
+    async def _open_channel(self, plugin_handshake: handshake.Handshake) -> None:
+        tls = handshake.create_tls_context(self._credentials, plugin_handshake.certificate, is_server=False)
+        self._server_tls = handshake.create_tls_context(self._credentials, plugin_handshake.certificate, is_server=True)
+        channel = self._channel = PluginChannel(self.binary.name, plugin_handshake.address, tls)
         with suppress(PluginCallRejected):  # an older SDK lacks the method
             method = "/pluginutil.multiplexing.PluginMultiplexing/MultiplexingSupport"
             self.is_multiplexed = bool((await channel.call(method, Empty(), NumberMessage)).value)
-        if self._is_stopping or self._exit.done():
+        if self._is_stopping or self._exit_task.done():
             raise PluginUnavailable(self.binary.name, self._exit_reason)
         self.is_running = True
         self._tasks.spawn("broker", self._run_broker(channel))
@@ -137,7 +137,7 @@ class PluginProcess:
     async def _read_stdout(self, command: bytes) -> None:
         loop, output = asyncio.get_running_loop(), b""
         with suppress(OSError):
-            await loop.sock_sendall(self._lifeline, command)
+            await loop.sock_sendall(self._control_socket, command)
             while b"\n" not in output and len(output) < _HANDSHAKE_BYTES_MAX:
                 if not (chunk := await loop.sock_recv(self._stdout, _HANDSHAKE_BYTES_MAX)):
                     return
@@ -231,7 +231,7 @@ class PluginProcess:
             await channel.send_stream("/plugin.GRPCBroker/StartStream", iter_announcements())
         self._kill()  # the plugin accepts only one such stream, so no further mount could be set up
 
-    # --- end
+    # --- shutdown
 
     async def stop(self) -> None:
         """Shut the plugin down, kill it if it does not exit, and wait for that. Idempotent."""
@@ -243,18 +243,18 @@ class PluginProcess:
                     async with asyncio.timeout(EXIT_TIMEOUT_SECONDS):
                         with suppress(Internal):  # it closes the connection instead of responding
                             await self._channel.call("/plugin.GRPCController/Shutdown", Empty(), Empty)
-                        await asyncio.wait([self._exit])
+                        await asyncio.wait([self._exit_task])
         finally:
             self._kill()
-        await asyncio.wait([self._exit], timeout=EXIT_TIMEOUT_SECONDS)
+        await asyncio.wait([self._exit_task], timeout=EXIT_TIMEOUT_SECONDS)
         self._kill_group()
-        await asyncio.wait([self._exit])
+        await asyncio.wait([self._exit_task])
 
     def _kill(self) -> None:
         """Have the supervisor kill the plugin."""
         self.is_running = False
         with suppress(OSError):
-            self._lifeline.shutdown(socket.SHUT_WR)
+            self._control_socket.shutdown(socket.SHUT_WR)
 
     def _kill_group(self) -> None:
         if self._supervisor.returncode is None:  # until it is reaped, its ID cannot name another group
@@ -265,7 +265,7 @@ class PluginProcess:
         loop, exit_code = asyncio.get_running_loop(), b""
         try:
             with suppress(OSError):
-                exit_code = await loop.sock_recv(self._lifeline, 16)
+                exit_code = await loop.sock_recv(self._control_socket, 16)
             self.is_running = False
             if not self._is_stopping:
                 self.has_crashed = True

@@ -2,8 +2,8 @@
 
 The node runs this file as a script, with the plugin's verified descriptor and its temporary directory as arguments.
 Standard input is a socket to the node: it delivers the command line and the environment, takes the plugin's exit code,
-and closes when the plugin must end. A parent-death signal alone would miss the plugin's children, and the kernel clears
-it for a file with capabilities, which Vault's manual recommends for `mlock`.
+and closes when the plugin must stop. A parent-death signal alone would miss the plugin's children, and the kernel
+clears it for a file with capabilities, which Vault's manual recommends for `mlock`.
 """
 
 import ctypes
@@ -42,7 +42,7 @@ def _kill_at_end_of_input(pid: int) -> None:
 
 
 def supervise(executable: int, directory: str) -> None:
-    """Run the plugin until it or the node ends, then remove its directory and kill this process group."""
+    """Run the plugin until it or the node exits, then remove its directory and kill this process group."""
     try:
         libc = ctypes.CDLL(None)
         # The node is not dumpable, so reading its memory needs this capability. Only root has it, and may drop it.

@@ -38,10 +38,10 @@ KMS: Final = "https://cloudkms.googleapis.com/v1"
 CALL_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for an entire call: an access token, and retries after throttling."""
 ADDITIONAL_DATA: Final = b"strongroom seal"
-"""KMS authenticates it, so a ciphertext that another application made with the same key is never taken for ours."""
+"""KMS authenticates it, so another application's ciphertext under the same key is never mistaken for ours."""
 
-_NAME: Final = re.compile(r"[\w-][\w.:-]{0,99}", re.ASCII)
-_CORRUPTED: Final = "a call to Cloud KMS was corrupted in transit: its checksum does not match"
+_NAME_PATTERN: Final = re.compile(r"[\w-][\w.:-]{0,99}", re.ASCII)
+_CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit: its checksum does not match"
 _REASONS: Final = {
     "FAILED_PRECONDITION": "the key version is disabled or destroyed, or the key is not one for encryption",
     "NOT_FOUND": "there is no such key in this project and region",
@@ -81,7 +81,7 @@ class CloudKMSKeyService:
         )
         is_verified = response.is_plaintext_verified and response.is_additional_data_verified
         if not is_verified or response.checksum != compute_crc32c(response.ciphertext):
-            raise SealUnavailable(_CORRUPTED)
+            raise SealUnavailable(_CORRUPTED_MESSAGE)
         return WrappedKey(response.name, response.ciphertext)
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
@@ -102,7 +102,7 @@ class CloudKMSKeyService:
         fields = encode_checked("ciphertext", ciphertext)
         response = await self._call_kms("decrypt", fields, additional_data, _DecryptResponse)
         if response.checksum != compute_crc32c(response.plaintext):
-            raise SealUnavailable(_CORRUPTED)
+            raise SealUnavailable(_CORRUPTED_MESSAGE)
         return response.plaintext
 
     async def _call_kms(self, method: str, fields: Mapping[str, str], additional_data: bytes, kind: type[T]) -> T:
@@ -134,7 +134,7 @@ def _classify_error(method: str, error: RequestError) -> SealError:
     if not isinstance(error, CloudError):
         return SealRefused("GCP rejects the credentials, or none were found")
     if error.code == "INVALID_ARGUMENT" and "checksum" in error.reason:
-        return SealUnavailable(_CORRUPTED)
+        return SealUnavailable(_CORRUPTED_MESSAGE)
     if error.code == "INVALID_ARGUMENT" and method == "decrypt":
         return UnwrapFailed("Cloud KMS: the stored key was not wrapped by this key, or was changed")
     return SealRefused(f"Cloud KMS rejected the call to {method}: {_REASONS.get(error.code, f'status {error.status}')}")
@@ -144,7 +144,7 @@ def _build_key_name(stanza: SealStanza) -> str:
     names = {name: stanza.require_string(name) for name in ("project", "key_ring", "crypto_key")}
     names["region"] = stanza.get_string("region", "global")
     for setting, name in names.items():
-        if not _NAME.fullmatch(name):
+        if not _NAME_PATTERN.fullmatch(name):
             raise stanza.build_error(f"{setting} must be a plain ID, not a resource name")
     return "projects/{project}/locations/{region}/keyRings/{key_ring}/cryptoKeys/{crypto_key}".format_map(names)
 

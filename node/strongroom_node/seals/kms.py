@@ -10,7 +10,7 @@ from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.wrapped import DATA_KEY_BYTES, WrappedKey, open_wrapped, read_wrapped_key, seal_wrapped
 
-_PROBE: Final = b"is this seal healthy?"
+_HEALTH_CHECK_PLAINTEXT: Final = b"is this seal healthy?"
 
 
 class KeyService(Protocol):
@@ -39,13 +39,13 @@ class KMSSeal:
         self.kind = kind
         self._is_same_key = is_same_key
         self.service = service
-        self._current_id = ""  # unknown until the first `wrap`
+        self._current_key_id = ""  # unknown until the first `wrap`
 
     async def wrap(self, key: bytes) -> bytes:
         """Encrypt `key` with a new data key that the KMS wraps. Raises SealUnavailable or SealRefused."""
         with SecretBytes(random_bytes(DATA_KEY_BYTES)) as data_key:
             wrapped = await self.service.encrypt(data_key.reveal())
-            self._current_id = wrapped.key_id
+            self._current_key_id = wrapped.key_id
             return seal_wrapped(data_key.reveal(), wrapped, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
@@ -55,12 +55,12 @@ class KMSSeal:
 
     def is_current(self, blob: bytes) -> bool:
         """Return whether the service's current key wrapped the blob; True while that key is still unknown."""
-        return not self._current_id or self._is_same_key(self._current_id, read_wrapped_key(blob).key_id)
+        return not self._current_key_id or self._is_same_key(self._current_key_id, read_wrapped_key(blob).key_id)
 
     async def health(self) -> SealHealth:
         """Check the KMS by wrapping and unwrapping a test value."""
         try:
-            (await self.unwrap(await self.wrap(_PROBE))).wipe()
+            (await self.unwrap(await self.wrap(_HEALTH_CHECK_PLAINTEXT))).wipe()
         except SealError as error:
             return SealHealth(is_healthy=False, reason=str(error))
         return SealHealth(is_healthy=True)

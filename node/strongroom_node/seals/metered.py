@@ -14,9 +14,9 @@ CallRecorder = Callable[[str, float, bool], None]
 class MeteredSeal:
     """Delegates to another seal, counting and timing its `wrap` and `unwrap` calls."""
 
-    def __init__(self, seal: Seal, count: CallRecorder, clock: Callable[[], float] = time.perf_counter) -> None:
+    def __init__(self, seal: Seal, record_call: CallRecorder, clock: Callable[[], float] = time.perf_counter) -> None:
         self._seal = seal
-        self._record_call = count
+        self._record_call = record_call
         self._clock = clock
 
     @property

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from strongroom_storage.seal.errors import SealConfigInvalid
 
-_TRUE: Final = frozenset({"1", "t", "true", "yes", "on"})
-_FALSE: Final = frozenset({"0", "f", "false", "no", "off", ""})
+_TRUE_VALUES: Final = frozenset({"1", "t", "true", "yes", "on"})
+_FALSE_VALUES: Final = frozenset({"0", "f", "false", "no", "off", ""})
 _FILE_BYTES_MAX: Final = 64 << 10
 """Far above the size of any credential; protects against a path that names the wrong file."""
 
@@ -59,9 +59,9 @@ class SealStanza:
     def get_boolean(self, name: str) -> bool:
         """Return a boolean setting, which defaults to false. Raises SealConfigInvalid."""
         value = str(self.settings.get(name, "")).strip().lower()
-        if value not in _TRUE | _FALSE:
+        if value not in _TRUE_VALUES | _FALSE_VALUES:
             raise self.build_error(f"{name} must be true or false")
-        return value in _TRUE
+        return value in _TRUE_VALUES
 
     def build_error(self, reason: str) -> SealConfigInvalid:
         """Build the error for an invalid stanza."""

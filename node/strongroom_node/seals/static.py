@@ -90,13 +90,13 @@ def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
     stanza = SealStanza("static", settings)
     current_id = stanza.require_string("current_key_id")
     keys = {current_id: read_key("current_key", stanza.require_string("current_key"))}
-    previous_id, previous = stanza.get_string("previous_key_id"), stanza.get_string("previous_key")
-    if bool(previous_id) != bool(previous):
+    previous_id, previous_key = stanza.get_string("previous_key_id"), stanza.get_string("previous_key")
+    if bool(previous_id) != bool(previous_key):
         raise stanza.build_error("previous_key and previous_key_id belong together")
     if previous_id:
         if previous_id == current_id:  # a blob's key ID would be ambiguous
             raise stanza.build_error("current_key_id and previous_key_id must differ")
-        keys[previous_id] = read_key("previous_key", previous)
+        keys[previous_id] = read_key("previous_key", previous_key)
     return StaticSeal(current_id, keys)
 
 

@@ -42,7 +42,7 @@ CHECK_INTERVAL_SECONDS_MAX: Final = 60.0
 _CHECKS_PER_LIFETIME: Final = 60
 """Number of checks over a certificate's lifetime. It is also checked at least once a minute."""
 
-_COMMON_NAME_MAX: Final = 64
+_COMMON_NAME_CHARACTERS_MAX: Final = 64
 _log = structlog.get_logger("server")
 
 
@@ -131,8 +131,8 @@ class ListenerCertificateRenewer:
             return delay
         key = ec.generate_private_key(ec.SECP256R1())
         try:
-            text = await self._request_certificate(config, key)
-            await asyncio.to_thread(_store_key_pair, path, key, text)
+            chain_pem = await self._request_certificate(config, key)
+            await asyncio.to_thread(_store_key_pair, path, key, chain_pem)
         except (RequestError, StorageError, OSError) as error:
             expiry = "" if stored_certificate is None else stored_certificate.not_valid_after_utc.isoformat()
             _log.warning("certificate was not renewed", listener=config.address, reason=str(error), not_after=expiry)
@@ -140,7 +140,7 @@ class ListenerCertificateRenewer:
         self._requested_names[config.tls_cert_file] = config.tls_pki_names
         self._reload()
         _log.info("certificate renewed", listener=config.address)
-        return compute_check_delay(x509.load_pem_x509_certificate(text.encode()))
+        return compute_check_delay(x509.load_pem_x509_certificate(chain_pem.encode()))
 
     async def _request_certificate(self, config: ListenerConfig, key: ec.EllipticCurvePrivateKey) -> str:
         """Request a certificate for a key, and return it with its chain as PEM. Raises RequestError or StorageError."""
@@ -198,15 +198,15 @@ def _is_self_signed(certificate: x509.Certificate) -> bool:
 
 
 def _store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey, certificates: str) -> None:
-    private = key.private_bytes(
+    key_pem = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    replace_file(path, private + certificates.encode())
+    replace_file(path, key_pem + certificates.encode())
 
 
 def _build_subject(names: Sequence[str]) -> x509.Name:
     """Build a subject from the first name that fits a common name's 64 characters. Longer names are only SANs."""
-    common_names = [name for name in names if len(name) <= _COMMON_NAME_MAX][:1]
+    common_names = [name for name in names if len(name) <= _COMMON_NAME_CHARACTERS_MAX][:1]
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in common_names])
 
 

@@ -39,8 +39,8 @@ def _list_quota_files() -> Iterator[tuple[Path, ...]]:
         groups = []
     hierarchies = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
     cpu_path = next((path for names, path in hierarchies if "cpu" in names.split(",")), None)
-    unified = next((path for names, path in hierarchies if not names), "/")
-    for directory in _walk_up_cgroups(_CGROUP_ROOT, unified):
+    unified_path = next((path for names, path in hierarchies if not names), "/")
+    for directory in _walk_up_cgroups(_CGROUP_ROOT, unified_path):
         yield (directory / "cpu.max",)
     for directory in _walk_up_cgroups(_CGROUP_ROOT / "cpu", cpu_path or "/"):  # cgroup v1
         yield directory / "cpu.cfs_quota_us", directory / "cpu.cfs_period_us"

@@ -58,32 +58,32 @@ def generate_certificates(directory: str, names: Iterable[str]) -> DevCertificat
     ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
     ca_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Strongroom development CA")])
     ca = create_certificate_builder(ca_name, ca_name, ca_key, ca_key, now, is_ca=True).sign(ca_key, hashes.SHA256())
-    own_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
-    alternatives = x509.SubjectAlternativeName([build_san(name) for name in _add_local_names(names)])
-    server = (
-        create_certificate_builder(own_name, ca_name, key, ca_key, now, is_ca=False)
-        .add_extension(alternatives, critical=False)
+    server_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "localhost")])
+    sans = x509.SubjectAlternativeName([build_san(name) for name in _add_local_names(names)])
+    server_certificate = (
+        create_certificate_builder(server_name, ca_name, key, ca_key, now, is_ca=False)
+        .add_extension(sans, critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .sign(ca_key, hashes.SHA256())
     )
     pem = serialization.Encoding.PEM
     _write_private_file(path / CA_FILE, ca.public_bytes(pem))
-    _write_private_file(path / CERTIFICATE_FILE, server.public_bytes(pem))
-    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    _write_private_file(path / KEY_FILE, private)
+    _write_private_file(path / CERTIFICATE_FILE, server_certificate.public_bytes(pem))
+    key_pem = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    _write_private_file(path / KEY_FILE, key_pem)
     return DevCertificates(path, not directory)
 
 
 def with_tls(config: ServerConfig, certificates: DevCertificates) -> ServerConfig:
     """Return the configuration with TLS enabled on its first listener."""
-    first = replace(
+    first_listener = replace(
         config.listeners[0],
         tls_disable=False,
         tls_cert_file=str(certificates.directory / CERTIFICATE_FILE),
         tls_key_file=str(certificates.directory / KEY_FILE),
         sanitized={"address": config.listeners[0].address},
     )
-    return replace(config, listeners=(first, *config.listeners[1:]))
+    return replace(config, listeners=(first_listener, *config.listeners[1:]))
 
 
 def create_certificate_builder(

@@ -23,13 +23,13 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("strongroom.server")
 
-_LISTENER: Final = ListenerConfig(address="127.0.0.1:8200", cluster_address="127.0.0.1:8201")
+_PLACEHOLDER_LISTENER: Final = ListenerConfig(address="127.0.0.1:8200", cluster_address="127.0.0.1:8201")
 """HA storage backends require a listener in the configuration; nothing binds it."""
 
 ReportProgress = Callable[[int, int], None]
 """Receives the number of records read so far, and their total, which is 0 while they are still being counted."""
 
-_REPORT_RECORDS: Final = 1000
+_PROGRESS_INTERVAL_RECORDS: Final = 1000
 
 
 class MigrationFailed(Exception):
@@ -47,7 +47,7 @@ class _CountingView:
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         count = 0
         for item in self._view.items():
-            if count % _REPORT_RECORDS == 0:
+            if count % _PROGRESS_INTERVAL_RECORDS == 0:
                 self._on_progress(count, self._total)
             count += 1
             yield item
@@ -98,15 +98,15 @@ def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]
     cluster_addr = ""
     notices: list[ConfigNotice] = []
     for source in read_sources(paths, {}):
-        report = NoticeCollector(source.name)
+        collector = NoticeCollector(source.name)
         try:
             for block in iter_stanzas(source.tree, name):
-                storage = decode_storage(name, block, report)
+                storage = decode_storage(name, block, collector)
             if attribute := source.tree.find("cluster_addr"):
                 cluster_addr = values.read_string("cluster_addr", attribute)
         except HCLError as error:
-            raise report.build_error(error) from None
-        notices += report.notices
+            raise collector.build_error(error) from None
+        notices += collector.notices
     if storage is None:
         raise ConfigInvalid(f"the configuration has no {name}")
     for notice in (*notices, *report_storage_settings(storage)):
@@ -125,4 +125,4 @@ def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: 
         storage = apply_environment(ServerConfig(storage=storage), environ).storage or storage
     if missing := describe_missing_login(storage):
         raise ConfigInvalid(f"{name}: {missing}")
-    return storage.type, ServerConfig(storage=storage, listeners=(_LISTENER,), cluster_addr=cluster_addr)
+    return storage.type, ServerConfig(storage=storage, listeners=(_PLACEHOLDER_LISTENER,), cluster_addr=cluster_addr)

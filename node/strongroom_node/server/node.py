@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""
 
-IDLE_SECONDS: Final = 1.0
+DRAIN_IDLE_SECONDS: Final = 1.0
 """How long open connections may send one more request while another node accepts the new connections."""
 
 _log = structlog.get_logger("server")
@@ -97,22 +97,22 @@ class ServerNode:
         self.ended = asyncio.Event()
         self.is_locked = False
         self.listeners: list[Listener] = []
-        files = hardening.raise_file_limit() // max(len(self.config.listeners), 1)
+        files_per_listener = hardening.raise_file_limit() // max(len(self.config.listeners), 1)
         self._connections_max = min(
-            CONNECTIONS_MAX, files * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
+            CONNECTIONS_MAX, files_per_listener * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
         )
         self.metrics = Metrics(
             build_metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids
         )
         seal, old_seal = create_seals(self.config.seals, self.metrics)
         self.directory = get_storage_directory(self.config)
-        kind = "inmem" if self.config.storage is None else self.config.storage.type
-        opened_storage = find_storage(kind).open(
+        storage_type = "inmem" if self.config.storage is None else self.config.storage.type
+        opened_storage = find_storage(storage_type).open(
             StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
         )
-        shared = opened_storage.store.shared_backend
-        workers = count_spare_cores() if self.config.workers < 0 else self.config.workers
-        shared_memory = NodeSharedMemory.create() if workers and shared is not None else None
+        shared_backend = opened_storage.store.shared_backend
+        worker_count = count_spare_cores() if self.config.workers < 0 else self.config.workers
+        shared_memory = NodeSharedMemory.create() if worker_count and shared_backend is not None else None
         config = build_core_config(self.config, options, root_token)
         self.core = create_core(
             opened_storage.store,
@@ -123,24 +123,24 @@ class ServerNode:
             create_backend=opened_storage.create_backend,
         )
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
-        self._peers = PeerRequests(self.core)
-        self._seals = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
-        self._runtime = RuntimeMetrics(self._list_pids)
-        self._renewal = ListenerCertificateRenewer(self.core, self._reload_listeners)
+        self._peer_requests = PeerRequests(self.core)
+        self._seal_reloader = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
+        self._runtime_metrics = RuntimeMetrics(self._list_pids)
+        self._certificate_renewer = ListenerCertificateRenewer(self.core, self._reload_listeners)
         self._background = LoopSupervisor()
         self.workers: WorkerPool | None = None
-        if shared_memory is not None and shared is not None:
+        if shared_memory is not None and shared_backend is not None:
             handlers = WorkerHandlers(
-                self.core, self.listeners, self._log, str(shared.file.parent), lambda: self.is_locked
+                self.core, self.listeners, self._log, str(shared_backend.file.parent), lambda: self.is_locked
             )
-            self.workers = WorkerPool(self.core, shared, handlers, shared_memory, workers)
+            self.workers = WorkerPool(self.core, shared_backend, handlers, shared_memory, worker_count)
         self._register_metrics()
 
     def _register_metrics(self) -> None:
         self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: self._log.lines_lost)))
         self.metrics.readings += [
             lambda: collect_cheap_readings(self.core),
-            self._runtime.readings,
+            self._runtime_metrics.readings,
             lambda: collect_certificate_metrics(self.listeners),
         ]
         self.core.cluster.register_metrics(self.metrics)
@@ -161,7 +161,7 @@ class ServerNode:
         )
 
     async def _handle_peer_request(self, forwarded: ForwardedRequest) -> ForwardedResponse:
-        return await self._peers(forwarded)
+        return await self._peer_requests(forwarded)
 
     async def _run_workers(self) -> None:
         if self.workers is not None:
@@ -180,14 +180,14 @@ class ServerNode:
 
         Raises StorageError, ConfigInvalid, TLSInvalid or OSError; the caller must still call `stop`.
         """
-        self._runtime.start()
+        self._runtime_metrics.start()
         self._lock_memory()
         await self.core.start()
-        share = ""
+        unseal_key = ""
         if self.options.dev:
             self._log.set_level("warn", "core")  # hide the intermediate unseal and seal of the dev setup
             try:
-                share = await set_up_development(self.core.seal_manager, self.core.components)
+                unseal_key = await set_up_development(self.core.seal_manager, self.core.components)
             finally:
                 self._log.set_level("", "core")
             _log.info("vault is unsealed")
@@ -211,10 +211,10 @@ class ServerNode:
             self._background.start("initialize", initialize)
         self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
-        self._background.start("certificates", partial(self._renewal.run, lambda: self.config.listeners))
+        self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))
         if self.is_locked and self.directory is not None:
             self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
-        return share
+        return unseal_key
 
     async def _prepare_self_init(self) -> Loop | None:
         """Return the task that initializes this node, if it needs one. Raises ConfigInvalid."""
@@ -245,17 +245,17 @@ class ServerNode:
 
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""
-        idle_seconds = IDLE_SECONDS if await self.core.transfer_leadership() else 0.0
-        draining = [listener.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds) for listener in self.listeners]
+        idle_seconds = DRAIN_IDLE_SECONDS if await self.core.transfer_leadership() else 0.0
+        drains = [listener.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds) for listener in self.listeners]
         if self.workers is not None:
-            draining.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds))
-        await asyncio.gather(*draining)
+            drains.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds))
+        await asyncio.gather(*drains)
         self.listeners.clear()
         await self._background.stop()
         if not self.core.components.barrier.is_sealed:
             await self.core.usage.flush_with_timeout()
         await self.core.stop()
-        self._runtime.stop()
+        self._runtime_metrics.stop()
 
     @property
     def address(self) -> str:
@@ -327,8 +327,8 @@ class ServerNode:
         for setting in reload_plan.needs_restart:
             _log.warning("changed setting requires a restart", setting=setting)
         self.core.audit_manager.reload(build_audit_rules(self.config, self.options))
-        is_success = all((self._seals.reload(self.config.seals), self._reload_listeners()))
-        self._renewal.wake()
+        is_success = all((self._seal_reloader.reload(self.config.seals), self._reload_listeners()))
+        self._certificate_renewer.wake()
         _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
         return is_success
 
@@ -339,14 +339,14 @@ class ServerNode:
     def _reload_listeners(self) -> bool:
         is_success = True
         for config, listener in zip(self.config.listeners, self.listeners, strict=True):
-            before = listener.settings
+            previous_settings = listener.settings
             try:
                 create_bootstrap_certificate(config)
-                listener.apply_settings(self._merge_reloadable_settings(before, config))
+                listener.apply_settings(self._merge_reloadable_settings(previous_settings, config))
                 listener.reload_certificates()
             except TLSInvalid as error:
                 is_success = False
-                listener.apply_settings(before)
+                listener.apply_settings(previous_settings)
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
         log_unusable_certificates(self.listeners, self.core.now())
         self._reload_worker_settings()
@@ -368,6 +368,6 @@ class ServerNode:
     async def _reload_subsystem(self, subsystem: str) -> bool:
         """Handle `sys/config/reload`: reload the listeners' certificates, or everything that SIGHUP reloads."""
         if subsystem in ("listener", "listeners"):
-            self._renewal.wake()
+            self._certificate_renewer.wake()
             return self._reload_listeners()
         return subsystem in ("config", "log", "logging") and self.reload()

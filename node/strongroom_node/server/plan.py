@@ -80,14 +80,14 @@ def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
 
 def _default_advertised_addresses(config: ServerConfig) -> ServerConfig:
     """Default `api_addr` and `cluster_addr` to the first TCP listener's addresses, unless it binds all interfaces."""
-    first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
-    if first is None or first.host in WILDCARDS:
+    first_listener = next((listener for listener in config.listeners if listener.type == "tcp"), None)
+    if first_listener is None or first_listener.host in WILDCARDS:
         return config
-    scheme = "http" if first.tls_disable else "https"
+    scheme = "http" if first_listener.tls_disable else "https"
     return replace(
         config,
-        api_addr=config.api_addr or f"{scheme}://{first.address}",
-        cluster_addr=config.cluster_addr or f"https://{first.cluster_address}",
+        api_addr=config.api_addr or f"{scheme}://{first_listener.address}",
+        cluster_addr=config.cluster_addr or f"https://{first_listener.cluster_address}",
     )
 
 
@@ -150,8 +150,8 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         max_lease_ttl=config.max_lease_ttl,
         cluster_name=config.cluster_name,
         api_addr=config.api_addr,
-        cluster_addr=config.cluster_addr
-        and f"https://{extract_dial_address(config.cluster_addr)}",  # the port always uses TLS
+        # The cluster port always uses TLS.
+        cluster_addr=config.cluster_addr and f"https://{extract_dial_address(config.cluster_addr)}",
         storage_type=config.storage.type if config.storage is not None else "inmem",
         raw_endpoint=config.raw_storage_endpoint,
         user_lockout={kind: dict(settings) for kind, settings in config.user_lockout.items()},

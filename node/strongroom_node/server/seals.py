@@ -37,9 +37,8 @@ class SealReloader:
     def __init__(self, stanzas: Sequence[SealConfig], seal_manager: SealManager, metrics: Metrics) -> None:
         self._seal_manager = seal_manager
         self._metrics = metrics
-        self._stanzas = [
-            (seal_manager.key_store.seal, _find_active_seal_stanza(stanzas))
-        ]  # of the seal in use and of the staged one
+        self._stanzas = [(seal_manager.key_store.seal, _find_active_seal_stanza(stanzas))]
+        """The seal in use and the staged seal, if there is one, each with its stanza."""
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""

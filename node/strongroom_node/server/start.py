@@ -83,19 +83,19 @@ async def _serve_node(
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
     node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
     publishers = LoopSupervisor()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, node.ended.set)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, node.ended.set)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
     try:
         registrations = dict(create_publishers(node.config, create_state_reader(node.core), os.environ))
-        share = await start_unless_stopped(node)
-        if share is not None:
-            for kind, publish in registrations.items():
-                publishers.start(f"registration {kind}", publish.run)
+        unseal_key = await start_unless_stopped(node)
+        if unseal_key is not None:
+            for kind, publisher in registrations.items():
+                publishers.start(f"registration {kind}", publisher.run)
             loop.add_signal_handler(signal.SIGHUP, _reload_node, node)
             tuning.tune_interpreter()
             notify(READY)
-            _print_banner(node, share, root_token, certificates)
+            _print_banner(node, unseal_key, root_token, certificates)
             await node.ended.wait()
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)
@@ -130,7 +130,7 @@ async def start_unless_stopped(node: ServerNode) -> str | None:
         await asyncio.gather(start_task, stop_task, return_exceptions=True)
 
 
-def _print_banner(node: ServerNode, share: str, root_token: str, certificates: DevCertificates | None) -> None:
+def _print_banner(node: ServerNode, unseal_key: str, root_token: str, certificates: DevCertificates | None) -> None:
     rows = banner.build_configuration_rows(
         node.config, sorted(os.environ), platform.python_version(), is_locked=node.is_locked
     )
@@ -141,7 +141,7 @@ def _print_banner(node: ServerNode, share: str, root_token: str, certificates: D
     if node.options.dev_stores_token:
         _save_root_token(root_token)
     ca_file = "" if certificates is None else str(certificates.ca)
-    _print_line(banner.format_dev_banner(node.address, share, root_token, ca_file, has_ui=node.config.ui))
+    _print_line(banner.format_dev_banner(node.address, unseal_key, root_token, ca_file, has_ui=node.config.ui))
 
 
 def _save_root_token(root_token: str) -> None:

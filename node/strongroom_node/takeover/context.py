@@ -1,4 +1,4 @@
-"""What a converter works on: the whole conversion, one namespace, or one mount."""
+"""The contexts of a converter: the whole conversion, one namespace, or one mount."""
 
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
@@ -50,7 +50,7 @@ class ConvertedLease:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceLogin:
-    """The login that issued a token. `internal` is its tracked `internal_data`, and `path` includes the mount's."""
+    """The login that issued a token. `internal` is its tracked `internal_data`, and `path` includes the mount."""
 
     path: str
     internal: JSONFields = field(repr=False)
@@ -78,7 +78,7 @@ class MountConverter:
 
 @dataclass(slots=True, kw_only=True)
 class Conversion:
-    """One run. `config` is the new server's, and `now` the start in Unix seconds."""
+    """The state of one takeover. `config` is the new server's, and `now` is the start time in Unix seconds."""
 
     source: SourceInfo
     store: SourceStore

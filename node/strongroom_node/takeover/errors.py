@@ -25,15 +25,15 @@ class FormatInvalid(Omitted):
 
 
 class Obsolete(Exception):
-    """The current item means nothing to any client, like a revoked token, and is dropped without consent."""
+    """No client can use the current item, such as a revoked token, so it is dropped without the operator's consent."""
 
 
-_FATAL: Final = (TakeoverFailed, StorageError, OSError, MemoryError, lmdb.Error)
+_FATAL_ERRORS: Final = (TakeoverFailed, StorageError, OSError, MemoryError, lmdb.Error)
 
 
 def is_item_error(error: BaseException) -> bool:
     """Return whether an exception concerns only the data that was being converted, and not the run itself."""
-    return isinstance(error, InputRefused) or (isinstance(error, Exception) and not isinstance(error, _FATAL))
+    return isinstance(error, InputRefused) or (isinstance(error, Exception) and not isinstance(error, _FATAL_ERRORS))
 
 
 def describe_item_error(error: BaseException) -> str:
@@ -41,7 +41,9 @@ def describe_item_error(error: BaseException) -> str:
     if isinstance(error, Omitted | InputRefused):
         return str(error)
     frames = extract_tb(error.__traceback__)
-    frame = next((each for each in reversed(frames) if "converters" in PurePath(each.filename).parts), frames[-1])
+    frame = next(
+        (candidate for candidate in reversed(frames) if "converters" in PurePath(candidate.filename).parts), frames[-1]
+    )
     problem = "has a setting that is not accepted here" if isinstance(error, RequestError) else "cannot be decoded"
     return f"it {problem} ({type(error).__name__} at {PurePath(frame.filename).name}:{frame.lineno})"
 

@@ -21,7 +21,7 @@ _NAME_CHARACTERS_MAX: Final = 80
 class JSONFields:
     """A JSON object. A getter takes a field's name and then its legacy names, and uses the first that is set."""
 
-    __slots__ = ("_children", "_prefix", "_read", "_values")
+    __slots__ = ("_children", "_prefix", "_read_fields", "_values")
 
     def __init__(self, values: Any, prefix: str = "") -> None:
         """Wrap a decoded object; None is an empty one. `prefix` precedes the field names in messages."""
@@ -29,7 +29,7 @@ class JSONFields:
             raise FormatInvalid(f"{prefix[:-1] or 'a record'} is not a JSON object")
         self._values: dict[str, Any] = values or {}
         self._prefix = prefix
-        self._read: set[str] = set()
+        self._read_fields: set[str] = set()
         self._children: dict[str, JSONFields] = {}
 
     @classmethod
@@ -47,12 +47,12 @@ class JSONFields:
 
     def read_all(self) -> dict[str, Any]:
         """Return the whole object, with its zero values, for an external plugin that interprets it itself."""
-        self._read.update(self._values)
+        self._read_fields.update(self._values)
         return self._values
 
     def raw(self, *names: str) -> Any:
         """Return a value as it was decoded, or None if it is zero. Everything inside it counts as read."""
-        self._read.update(names)
+        self._read_fields.update(names)
         for name in names:
             value = self._values.get(name)
             if value and value != ZERO_TIME:
@@ -137,16 +137,16 @@ class JSONFields:
 
     def ignore(self, *names: str) -> None:
         """Accept any value in fields that restrict nothing and that no client can observe."""
-        self._read.update(names)
+        self._read_fields.update(names)
 
     def ignore_default(self, name: str, *defaults: Any) -> None:
         """Accept a field if it has one of these values, which describe what this server always does."""
         if self._values.get(name) in defaults:
-            self._read.add(name)
+            self._read_fields.add(name)
 
     def iter_unread(self) -> Iterator[str]:
         """Yield the names of the fields that are set and were not read, at any depth."""
-        for name in self._values.keys() - self._read:
+        for name in self._values.keys() - self._read_fields:
             if self._values[name] and self._values[name] != ZERO_TIME:
                 yield (self._prefix + name)[:_NAME_CHARACTERS_MAX]
         for child in self._children.values():
@@ -175,13 +175,13 @@ class JSONFields:
 class ProtobufFields:
     """A protobuf message, whose fields are addressed by number."""
 
-    __slots__ = ("_children", "_prefix", "_read", "_values")
+    __slots__ = ("_children", "_prefix", "_read_fields", "_values")
 
     def __init__(self, data: bytes, prefix: str = "") -> None:
         """Decode a message. `prefix` precedes the field numbers in messages. Raises FormatInvalid."""
         self._values = decode_message(data)
         self._prefix = prefix
-        self._read: set[int] = set()
+        self._read_fields: set[int] = set()
         self._children: dict[int, list[ProtobufFields]] = {}
 
     def has(self, number: int) -> bool:
@@ -190,7 +190,7 @@ class ProtobufFields:
 
     def integer(self, number: int) -> int:
         """Return an `int32`, `int64`, enumeration, or an unsigned number below 2**63."""
-        self._read.add(number)
+        self._read_fields.add(number)
         values = self._values.get(number)
         return 0 if values is None else self._to_signed(number, values[-1])
 
@@ -243,11 +243,11 @@ class ProtobufFields:
 
     def ignore(self, *numbers: int) -> None:
         """Accept any value in fields that restrict nothing and that no client can observe."""
-        self._read.update(numbers)
+        self._read_fields.update(numbers)
 
     def iter_unread(self) -> Iterator[str]:
         """Yield the numbers of the fields that are set and were not read, at any depth."""
-        for number in self._values.keys() - self._read:
+        for number in self._values.keys() - self._read_fields:
             if any(self._values[number]):
                 yield f"{self._prefix}{number}"
         for children in self._children.values():
@@ -255,7 +255,7 @@ class ProtobufFields:
                 yield from child.iter_unread()
 
     def _list_delimited(self, number: int) -> Sequence[bytes]:
-        self._read.add(number)
+        self._read_fields.add(number)
         values: Sequence[Any] = self._values.get(number, ())
         for value in values:
             if type(value) is not bytes:

@@ -28,7 +28,7 @@ class Section:
         self.view = view
 
     def get(self, key: str) -> Record | None:
-        """Return a record whatever its outcome, or None. This accounts for nothing."""
+        """Return a record regardless of its outcome, or None. This does not claim the record."""
         return self.store.get(self.prefix + key, key)
 
     def require(self, key: str) -> Record:
@@ -38,7 +38,7 @@ class Section:
         return record
 
     def scan(self, prefix: str = "", *, include_settled: bool = False) -> Iterator[Record]:
-        """Yield the records at any depth below a prefix that are not accounted for yet, in key order."""
+        """Yield the pending records at any depth below a prefix, in key order."""
         return self.store.scan(self.prefix + prefix, include_settled=include_settled)
 
     def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
@@ -82,7 +82,7 @@ class Item:
     """One atomic conversion, with a transaction `tx` on its section's view.
 
     If the block raises, or leaves a field unread that is set, nothing is written: the item and the records that it has
-    taken are omitted, or obsolete after `Obsolete`. Execution then continues after the block.
+    claimed are omitted, or obsolete after `Obsolete`. Execution then continues after the block.
     """
 
     tx: Transaction
@@ -96,11 +96,11 @@ class Item:
         self._section = section
         self._is_essential = is_essential
         self._counts = {kind: 1} if kind else {}
-        self._numbers: list[int] = []
-        self._tracked: list[JSONFields | ProtobufFields] = []
+        self._claimed_record_numbers: list[int] = []
+        self._tracked_fields: list[JSONFields | ProtobufFields] = []
         self._changes: list[str] = []
         self._rotations: list[float] = []
-        self._deferred: list[Callable[[Transaction], None]] = []
+        self._deferred_writes: list[Callable[[Transaction], None]] = []
 
     @property
     def is_carried(self) -> bool:
@@ -108,10 +108,10 @@ class Item:
         return self.outcome is Outcome.CARRIED
 
     def claim(self, *records: Record) -> None:
-        """Make records share the item's outcome, without reading them. Raises Omitted if one is already settled."""
+        """Make records share the item's outcome, without reading them. Raises Omitted if one is not pending."""
         outcomes = self._section.store.outcomes
         pending = [record.number for record in records if not outcomes[record.number]]
-        self._numbers += pending
+        self._claimed_record_numbers += pending
         if len(pending) != len(records):
             raise Omitted("one of its records is unreadable, or belongs to another item")
 
@@ -130,7 +130,7 @@ class Item:
 
     def track(self, fields: Fields) -> Fields:
         """Require that all fields are read, for an object that is compressed or only a part of a record."""
-        self._tracked.append(fields)
+        self._tracked_fields.append(fields)
         return fields
 
     def count(self, kind: str, count: int = 1) -> None:
@@ -155,7 +155,7 @@ class Item:
 
         Validate that data first: an exception in `write` omits the whole mount.
         """
-        self._deferred.append(write)
+        self._deferred_writes.append(write)
 
     def __enter__(self) -> Self:
         """Open the transaction."""
@@ -165,7 +165,7 @@ class Item:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool:
-        """Store or drop the writes, account for the records, and suppress an error that concerns only this item."""
+        """Store or drop the writes, set the records' outcome, and suppress an error that concerns only this item."""
         error = error or self._find_unread_fields()
         self.tx.__exit__(None if error is None else type(error), error, trace)
         if error is None:
@@ -184,19 +184,19 @@ class Item:
         return True
 
     def _find_unread_fields(self) -> Omitted | None:
-        names = {name for fields in self._tracked for name in fields.iter_unread()}
+        names = {name for fields in self._tracked_fields for name in fields.iter_unread()}
         if not names:
             return None
         return Omitted(f"it sets fields that are not supported: {', '.join(sorted(names)[:_REPORTED_FIELDS_MAX])}")
 
     def _settle(self, outcome: Outcome) -> None:
         self.outcome = outcome
-        for number in self._numbers:
+        for number in self._claimed_record_numbers:
             self._section.store.settle(number, outcome)
 
     def _complete(self) -> None:
         section = self._section
-        for write in self._deferred:
+        for write in self._deferred_writes:
             with section.view.transaction() as tx:
                 write(tx)
         for kind, count in self._counts.items():

@@ -20,7 +20,7 @@ _NONCE_OFFSET: Final = 5
 _CIPHERTEXT_OFFSET: Final = 17
 _TAG_BYTES: Final = 16
 _KEY_SIZES: Final = (16, 24, 32)
-_UNREADABLE: Final = "the record cannot be decrypted"
+_UNREADABLE_MESSAGE: Final = "the record cannot be decrypted"
 
 
 class SourceKeyring:
@@ -37,12 +37,12 @@ class SourceKeyring:
         """Decrypt the frame that is stored under a key. Raises FormatInvalid."""
         cipher = self._ciphers.get(frame[:_TERM_BYTES])
         if cipher is None or len(frame) < _CIPHERTEXT_OFFSET + _TAG_BYTES or frame[_TERM_BYTES] not in {1, 2}:
-            raise FormatInvalid(_UNREADABLE)
+            raise FormatInvalid(_UNREADABLE_MESSAGE)
         associated_data = key if frame[_TERM_BYTES] == 2 else None
         try:
             return cipher.decrypt(frame[_NONCE_OFFSET:_CIPHERTEXT_OFFSET], frame[_CIPHERTEXT_OFFSET:], associated_data)
         except InvalidTag:
-            raise FormatInvalid(_UNREADABLE) from None
+            raise FormatInvalid(_UNREADABLE_MESSAGE) from None
 
 
 def open_keyring(root_key: bytes, frame: bytes) -> SourceKeyring:

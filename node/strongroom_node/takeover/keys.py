@@ -51,19 +51,19 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
     keyring = store.get(KEYRING_KEY)
     if config is None or keyring is None:
         raise TakeoverFailed("the source has no keyring: it is damaged, or is not an initialized Vault or OpenBao")
-    stored_root = _read_unencrypted(store, ROOT_KEY_PATH)
+    wrapped_root_key = _read_unencrypted(store, ROOT_KEY_PATH)
     try:
         _require_seal_type(JSONFields.decode(config).text("type") or "shamir", seal)
         keys = _read_shamir_keys(config, read_share) if seal is None else _read_recovery_keys(store, seal)
         # Before Vault 1.3, the shares combined to the root key itself.
-        root_key = keys.held_key if stored_root is None else _decode_root_key(keys.seal.unwrap(stored_root))
+        root_key = keys.held_key if wrapped_root_key is None else _decode_root_key(keys.seal.unwrap(wrapped_root_key))
     except FormatInvalid as error:
         cause = "a rekey or seal migration is unfinished, or the source's root key is damaged"
         raise TakeoverFailed(f"the keys are wrong, {cause}: {error}") from error
     try:
         store.keyring = open_keyring(root_key, keyring.stored)
     except FormatInvalid as error:
-        cause = "the keys are wrong" if stored_root is None else "a rekey or seal migration is unfinished"
+        cause = "the keys are wrong" if wrapped_root_key is None else "a rekey or seal migration is unfinished"
         raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is damaged") from error
     return keys
 

@@ -1,4 +1,4 @@
-"""The copy of the source's records, and the account of what became of each."""
+"""The copy of the source's records, and the outcome of each."""
 
 import hashlib
 from collections.abc import Callable, Iterator
@@ -14,17 +14,17 @@ from strongroom_node.takeover.scratch import ScratchDirectory
 SOURCE_KEY_BYTES_MAX: Final = 32_768
 """The limit of bbolt, below Vault's Raft storage."""
 
-_HEAD_BYTES: Final = 479
+_KEY_HEAD_BYTES: Final = 479
 """A longer key is stored as its first bytes and its SHA-256, which together fill LMDB's limit of 511."""
 
 _HEADER: Final = Struct(">IH")
-"""Precedes the rest of a long key and the ciphertext: the record's number, and the length of that rest."""
+"""The record's number and the length of its key's tail. That tail and the ciphertext follow the header."""
 
-_PROGRESS_RECORDS: Final = 2048
+_PROGRESS_INTERVAL_RECORDS: Final = 2048
 
 
 class Outcome(IntEnum):
-    """What became of a source record."""
+    """The outcome of converting a source record."""
 
     PENDING = 0
     CARRIED = 1
@@ -46,11 +46,11 @@ class Record:
 
     @property
     def outcome(self) -> Outcome:
-        """Return what has become of the record so far."""
+        """Return the record's current outcome."""
         return Outcome(self._store.outcomes[self.number])
 
     def peek(self) -> bytes:
-        """Decrypt the record without accounting for it. Raises FormatInvalid, and then omits it under its key."""
+        """Decrypt the record without claiming it. On failure, reports it as omitted and raises FormatInvalid."""
         return self._store.decrypt(self)
 
     def __repr__(self) -> str:
@@ -82,12 +82,12 @@ class SourceStore:
             self._greatest_key = short_key
         elif self._store.get(short_key) is not None:
             raise TakeoverFailed("the source is damaged: two records have the same key")
-        tail = key[_HEAD_BYTES:]
+        tail = key[_KEY_HEAD_BYTES:]
         self._store.apply([(short_key, _HEADER.pack(len(self.outcomes), len(tail)) + tail + stored)])
         self.outcomes.append(Outcome.PENDING)
 
     def get(self, key: str, name: str = "") -> Record | None:
-        """Return a record whatever its outcome, or None."""
+        """Return a record regardless of its outcome, or None."""
         packed = self._store.get(_shorten_key(key.encode(errors="surrogateescape"))) if key else None
         if packed is None and key.endswith("/"):  # `file` storage drops the slash, which is still associated data
             packed = self._store.get(_shorten_key(key[:-1].encode(errors="surrogateescape")))
@@ -98,12 +98,12 @@ class SourceStore:
 
     def scan(self, prefix: str, *, include_settled: bool = False) -> Iterator[Record]:
         """Yield the pending records below a prefix, ordered by the first 479 bytes of their keys."""
-        head = prefix.encode(errors="surrogateescape")[:_HEAD_BYTES]
+        head = prefix.encode(errors="surrogateescape")[:_KEY_HEAD_BYTES]
         for short_key, packed in self._store.iter_records(head):
             number, tail_bytes = _HEADER.unpack_from(packed)
             if include_settled or not self.outcomes[number]:
                 start = _HEADER.size + tail_bytes
-                key = (short_key[:_HEAD_BYTES] + packed[_HEADER.size : start]).decode(errors="surrogateescape")
+                key = (short_key[:_KEY_HEAD_BYTES] + packed[_HEADER.size : start]).decode(errors="surrogateescape")
                 if key.startswith(prefix):
                     yield Record(self, key, key[len(prefix) :], number, packed[start:])
 
@@ -112,7 +112,7 @@ class SourceStore:
         return next(self.scan(prefix, include_settled=True), None) is not None
 
     def decrypt(self, record: Record) -> bytes:
-        """Decrypt a record. Raises FormatInvalid, and then omits it under its key."""
+        """Decrypt a record. On failure, reports it as omitted under its key and raises FormatInvalid."""
         try:
             return self.keyring.decrypt(record.key.encode(errors="surrogateescape"), record.stored)
         except FormatInvalid as error:
@@ -127,7 +127,7 @@ class SourceStore:
             self.outcomes[number] = outcome
         if not previous:
             self._settled_count += 1
-            if not self._settled_count % _PROGRESS_RECORDS:
+            if not self._settled_count % _PROGRESS_INTERVAL_RECORDS:
                 self.on_progress(self._settled_count)
 
     def count_outcomes(self) -> dict[str, int]:
@@ -137,4 +137,4 @@ class SourceStore:
 
 
 def _shorten_key(key: bytes) -> bytes:
-    return key if len(key) <= _HEAD_BYTES else key[:_HEAD_BYTES] + hashlib.sha256(key).digest()
+    return key if len(key) <= _KEY_HEAD_BYTES else key[:_KEY_HEAD_BYTES] + hashlib.sha256(key).digest()

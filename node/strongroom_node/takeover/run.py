@@ -43,8 +43,8 @@ from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.shares import SharePlan
 
-_PROGRESS_RECORDS: Final = 2048
-_INDEX_MIN: Final = 1000
+_PROGRESS_INTERVAL_RECORDS: Final = 2048
+_LOG_INDEX_MIN: Final = 1000
 """The state must be ahead of an empty database, whose log grows by an entry with each attempt."""
 
 
@@ -151,7 +151,9 @@ def _run_steps(
     with closing(ScratchStore(target.store.path, SPARE_BYTES)) as state:
         state.record_count = total = state.backend.count_records()
         state.barrier.unseal(root_key)
-        check_store(state, Verdict(), lambda phase, done: options.on_progress(phase, int(done * total), total), True)
+        check_store(
+            state, Verdict(), lambda phase, fraction: options.on_progress(phase, int(fraction * total), total), True
+        )
         storage_bytes = 2 * state.backend.size_bytes() + SEGMENT_BYTES  # the store, its checkpoint and the journal
         result = TakeoverResult(
             report=document,
@@ -166,7 +168,7 @@ def _run_steps(
         )
         if options.writes and not missing_consents:
             options.on_progress("Writing", 0, total)
-            exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _INDEX_MIN), 1)
+            exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _LOG_INDEX_MIN), 1)
             runner.run(transfer.fill(config, exported))
     return result
 
@@ -203,7 +205,7 @@ class _StateView:
 
     def items(self) -> Iterator[tuple[bytes, bytes]]:
         for count, item in enumerate(self._state.scan()):
-            if not count % _PROGRESS_RECORDS:
+            if not count % _PROGRESS_INTERVAL_RECORDS:
                 self._on_progress("Writing", count, self._state.record_count)
             yield item
 

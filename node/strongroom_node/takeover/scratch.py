@@ -23,8 +23,8 @@ _BATCH_BYTES: Final = 4 << 20
 _ACCESSES_PER_RELEASE: Final = 256
 """Each access maps up to 64 KiB for each level of the tree, so about 16 to 32 MiB are added between two releases."""
 
-_SCAN_RECORDS: Final = 16
-_LARGE_BYTES: Final = 64 << 10
+_SCAN_BATCH_RECORDS: Final = 16
+_LARGE_READ_BYTES: Final = 64 << 10
 _RELEASE_STEPS_MAX: Final = 64
 """`LMDBBackend.trim` releases this fraction of a map at a time."""
 
@@ -45,7 +45,7 @@ class ScratchDirectory:
 
     def count_access(self, size: int) -> None:
         """Count a read of `size` bytes, and regularly release mapped pages."""
-        self._accesses += 1 + size // _LARGE_BYTES
+        self._accesses += 1 + size // _LARGE_READ_BYTES
         if self._accesses >= _ACCESSES_PER_RELEASE:
             self._accesses = 0
             backends = [store.backend for store in self._stores if store.is_open]
@@ -110,7 +110,7 @@ class BufferedStore:
         while batch := read_batch(count):
             size = sum(len(record) for _, record in batch)
             self._directory.count_access(size)
-            count = _SCAN_RECORDS if size < _LARGE_BYTES else 1
+            count = _SCAN_BATCH_RECORDS if size < _LARGE_READ_BYTES else 1
             if not batch[-1][0].startswith(prefix):
                 yield from (pair for pair in batch if pair[0].startswith(prefix))
                 return
@@ -130,7 +130,7 @@ class BufferedStore:
         if self._pending:
             self._directory.require_space()
             self.backend.apply(sorted(self._pending.items()))
-            self._directory.count_access(len(self._pending) * _LARGE_BYTES)
+            self._directory.count_access(len(self._pending) * _LARGE_READ_BYTES)
             self._pending = {}
             self._pending_bytes = 0
 

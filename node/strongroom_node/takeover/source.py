@@ -16,7 +16,7 @@ from strongroom_node.takeover.source_seal import create_source_seal
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 from strongroom_node.verification.offline import ShareReader
 
-_PROGRESS_RECORDS: Final = 2048
+_PROGRESS_INTERVAL_RECORDS: Final = 2048
 _ENTERPRISE_PREFIXES: Final = (
     "core/autoloaded-license",
     "core/cluster/replicated",
@@ -66,7 +66,7 @@ def _copy_records(
     was_in_core = False
     with closing(records):
         for count, (key, value) in enumerate(records):
-            if not count % _PROGRESS_RECORDS:
+            if not count % _PROGRESS_INTERVAL_RECORDS:
                 on_progress(count)
             store.add(key, value)
             if keys is None:
@@ -88,7 +88,7 @@ def _reject_unsupported(store: SourceStore) -> None:
 
 
 def _identify_source(store: SourceStore, raft_index: int) -> SourceInfo:
-    """Describe the source. A damaged record is reported by the conversion."""
+    """Describe the source. A corrupt record is reported by the conversion."""
     name = ""
     versions = [(0.0, "")]
     with suppress(FormatInvalid):

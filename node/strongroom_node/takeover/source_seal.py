@@ -18,8 +18,8 @@ from strongroom_node.takeover.seal_blob import SealBlob
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError
 from strongroom_storage.seal.wrapped import WrappedKey
 
-_DIRECT: Final = 0
-_ENVELOPE: Final = 1
+_MECHANISM_DIRECT: Final = 0
+_MECHANISM_ENVELOPE: Final = 1
 """The mechanisms of AWS and GCP: the KMS has encrypted the value itself, or a data key."""
 
 _BASE64URL: Final = re.compile(rb"[A-Za-z0-9_-]+")
@@ -62,9 +62,9 @@ async def _decrypt_transit(seal: Any, blob: SealBlob) -> bytes:
 
 async def _decrypt_envelope(seal: Any, blob: SealBlob) -> bytes:
     decrypt: Callable[[WrappedKey], Awaitable[bytes]] = seal.service.decrypt_foreign
-    if blob.mechanism == _DIRECT:
+    if blob.mechanism == _MECHANISM_DIRECT:
         return await decrypt(WrappedKey(blob.key_id, blob.ciphertext))
-    if blob.mechanism != _ENVELOPE:
+    if blob.mechanism != _MECHANISM_ENVELOPE:
         raise FormatInvalid("its mechanism is not known")
     return blob.decrypt(await decrypt(WrappedKey(blob.key_id, blob.wrapped_key)))
 

@@ -9,7 +9,7 @@ from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
 if TYPE_CHECKING:
     from strongroom_node.audit.manager import AuditManager
 
-_MILLISECONDS: Final = 1000.0
+_MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
 def register_audit_metrics(audit_manager: "AuditManager", metrics: Metrics) -> None:
@@ -18,7 +18,7 @@ def register_audit_metrics(audit_manager: "AuditManager", metrics: Metrics) -> N
     metrics.watched += [
         ("audit.log_request_failure", WatchedCounter(lambda: broker.requests_lost)),
         ("audit.log_response_failure", WatchedCounter(lambda: broker.responses_lost)),
-        ("audit.spool.write", WatchedSummary(audit_manager.writer.write_seconds, _MILLISECONDS)),
+        ("audit.spool.write", WatchedSummary(audit_manager.writer.write_seconds, _MILLISECONDS_PER_SECOND)),
     ]
     metrics.readings.append(lambda: _collect_readings(audit_manager))
 

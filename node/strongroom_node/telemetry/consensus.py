@@ -10,14 +10,14 @@ from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import Labels, WatchedCounter, WatchedSummary
 
-_MILLISECONDS: Final = 1000.0
+_MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
 def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], metrics: Metrics) -> None:
     """Register this node's Raft metrics, including those of its peers while it is active."""
     store = cluster.store
     stats = store.log.stats
-    times = {
+    durations = {
         "core.leadership_lost": stats.leadership_seconds,
         "core.step_down": stats.transfer_seconds,
         "ha.rpc.client.forward": stats.forward_seconds,
@@ -44,7 +44,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "raft.transition.leader_lease_timeout": lambda: stats.quorums_lost,
         "raft.verify_leader": lambda: stats.read_rounds,
     }
-    metrics.watched += [(name, WatchedSummary(ring, _MILLISECONDS)) for name, ring in times.items()]
+    metrics.watched += [(name, WatchedSummary(ring, _MILLISECONDS_PER_SECOND)) for name, ring in durations.items()]
     metrics.watched.append(("raft.apply.writes", WatchedSummary(store.group.batches)))
     metrics.watched += [(name, WatchedCounter(read)) for name, read in counts.items()]
     metrics.readings.append(lambda: _collect_readings(cluster, store, is_active()))
@@ -83,7 +83,9 @@ def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable
             labels: Labels = (("peer_id", peer.node_id),)
             lag = max(0, last_index - peer.last_index)
             yield MetricReading("raft_storage.follower.applied_index_delta", lag, labels)
-            yield MetricReading("raft_storage.follower.last_heartbeat_ms", peer.silence_seconds * _MILLISECONDS, labels)
+            yield MetricReading(
+                "raft_storage.follower.last_heartbeat_ms", peer.silence_seconds * _MILLISECONDS_PER_SECOND, labels
+            )
     state = cluster.autopilot.state()
     yield MetricReading("autopilot.failure_tolerance", state["failure_tolerance"])
     yield MetricReading("autopilot.healthy", float(state["healthy"]))

@@ -26,7 +26,7 @@ LOGGERS_MAX: Final = 256
 _ABOVE_ALL_LEVELS: Final = 100
 """A level above all others."""
 
-_EVENT: Final = "event"
+_EVENT_KEY: Final = "event"
 
 _NODE_LOGGERS: Final = ("audit", "core.", "replication", "seal", "server", "storage", "telemetry")
 """Prefixes of the loggers that never concern one namespace, even in a callback that a tenant's write has scheduled."""
@@ -101,9 +101,9 @@ class _Logger(structlog.BoundLoggerBase):
         """Log an error with the exception that is being handled."""
         self._log_event(40, "error", event, {"exc_info": True, **fields})
 
-    def _log_event(self, number: int, level: str, event: str, fields: dict[str, Any]) -> None:
+    def _log_event(self, level_number: int, level: str, event: str, fields: dict[str, Any]) -> None:
         named_log: _NamedLog = self._logger
-        if number >= named_log.log.get_threshold(named_log.name):
+        if level_number >= named_log.log.get_threshold(named_log.name):
             self._proxy_to_logger(level, event, **fields)
 
 
@@ -125,9 +125,9 @@ class ServerLog:
         self._get_tenant_id = get_tenant_id
         self._stream = sys.stderr if stream is None else stream
         self._now = now
-        self._default = settings.level
+        self._default_level = settings.level
         self._logger_levels: dict[str, str] = {}
-        self._names: dict[str, None] = dict.fromkeys(NAMES)
+        self._logger_names: dict[str, None] = dict.fromkeys(NAMES)
         self._thresholds: dict[str, int] = {}
         self._format = FORMATS[settings.format]
         self._subscribers: dict[Callable[[LogMessage], None], int] = {}
@@ -149,57 +149,57 @@ class ServerLog:
         level_number = self._thresholds.get(name)
         if level_number is not None:
             return level_number
-        if len(self._names) < LOGGERS_MAX:
-            self._names[name] = None
-            self._thresholds[name] = min(LEVELS[self._default], self._subscriber_threshold)
+        if len(self._logger_names) < LOGGERS_MAX:
+            self._logger_names[name] = None
+            self._thresholds[name] = min(LEVELS[self._default_level], self._subscriber_threshold)
         return min(self._get_output_threshold(name), self._subscriber_threshold)
 
     @property
     def lowest_threshold(self) -> int:
         """Return the lowest numeric threshold of all loggers."""
-        return min(self._subscriber_threshold, *(self._get_output_threshold(name) for name in self._names))
+        return min(self._subscriber_threshold, *(self._get_output_threshold(name) for name in self._logger_names))
 
     def _get_output_threshold(self, name: str) -> int:
         """Return a logger's numeric threshold for the terminal and the file."""
-        return LEVELS[self._logger_levels.get(name, self._default)]
+        return LEVELS[self._logger_levels.get(name, self._default_level)]
 
     def set_level(self, level: str, name: str = "") -> None:
         """Set the level of one logger or all. An empty level restores the configured one; unknown names are ignored."""
         if name:
-            if name not in self._names:
+            if name not in self._logger_names:
                 return
             self._logger_levels.pop(name, None)
             if level:
                 self._logger_levels[name] = level
         else:
-            self._logger_levels = dict.fromkeys(self._names, level) if level else {}
+            self._logger_levels = dict.fromkeys(self._logger_names, level) if level else {}
         self._update_thresholds()
 
     def _update_thresholds(self) -> None:
         self._subscriber_threshold = min(self._subscribers.values(), default=_ABOVE_ALL_LEVELS)
         self._thresholds = {
             logger_name: min(self._get_output_threshold(logger_name), self._subscriber_threshold)
-            for logger_name in self._names
+            for logger_name in self._logger_names
         }
 
     def configure_level(self, level: str) -> None:
         """Change the configured level and reset every logger to it."""
-        self._default = level
+        self._default_level = level
         self.set_level("")
 
     def levels(self) -> dict[str, str]:
         """Return the level of every registered logger."""
-        return {name: self._logger_levels.get(name, self._default) for name in sorted(self._names)}
+        return {name: self._logger_levels.get(name, self._default_level) for name in sorted(self._logger_names)}
 
     # --- writing
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a message to every output and listener whose threshold it meets. Never raises."""
-        entry, number = LogMessage(self._now(), level, name, event, fields), LEVELS[level]
+        entry, level_number = LogMessage(self._now(), level, name, event, fields), LEVELS[level]
         for subscriber, threshold in tuple(self._subscribers.items()):
-            if number >= threshold:
+            if level_number >= threshold:
                 subscriber(entry)
-        if number < self._get_output_threshold(name):
+        if level_number < self._get_output_threshold(name):
             return
         line = self._format(entry)
         try:
@@ -274,7 +274,7 @@ class ServerLog:
         named_log: _NamedLog = logger
         if (namespace_id := self._get_tenant_id()) and not named_log.name.startswith(_NODE_LOGGERS):
             fields.setdefault("namespace", namespace_id)  # a mount's path alone could be any tenant's, or root's
-        self.write(method, named_log.name, str(fields.pop(_EVENT, "")), fields)
+        self.write(method, named_log.name, str(fields.pop(_EVENT_KEY, "")), fields)
         raise structlog.DropEvent
 
 

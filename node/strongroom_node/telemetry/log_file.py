@@ -8,7 +8,7 @@ from typing import Final
 
 FILE_MODE: Final = 0o600
 _DEFAULT_NAME: Final = "vault.log"
-_NANOSECONDS: Final = 1_000_000_000
+_NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 
 
 def resolve_log_path(configured_path: str) -> Path:
@@ -45,7 +45,7 @@ class LogFile:
         """Append a line. Never raises: a node does not stop because it cannot log."""
         data = line.encode(errors="backslashreplace")
         try:
-            if self._is_full(len(data)):
+            if self._needs_rotation(len(data)):
                 self._rotate_file()
             if self._file < 0:
                 self._open()
@@ -73,14 +73,14 @@ class LogFile:
         self._size = os.fstat(self._file).st_size
         self._started_at = self._now()
 
-    def _is_full(self, added_bytes: int) -> bool:
+    def _needs_rotation(self, added_bytes: int) -> bool:
         if 0 < self._bytes_max < self._size + added_bytes and self._size:
             return True
         return self._seconds_max > 0 and self._size > 0 and self._now() - self._started_at >= self._seconds_max
 
     def _rotate_file(self) -> None:
         self.close()
-        timestamp = int(self._now() * _NANOSECONDS)
+        timestamp = int(self._now() * _NANOSECONDS_PER_SECOND)
         with suppress(OSError):  # if the rename fails, keep logging under the same name
             self.path.rename(self.path.with_name(f"{self.path.stem}-{timestamp}{self.path.suffix}"))
         self._open()

@@ -17,7 +17,7 @@ VALUE_CHARACTERS_MAX: Final = 2048
 FRAMES_MAX: Final = 12
 _CAUSES_MAX: Final = 4
 
-_PLAIN: Final = re.compile(r"[A-Za-z0-9_./:+@%,*~\[\]{}<>()^$!?&;-]+\Z")
+_UNQUOTED_VALUE: Final = re.compile(r"[A-Za-z0-9_./:+@%,*~\[\]{}<>()^$!?&;-]+\Z")
 _TOKEN: Final = re.compile(r"\b(hv[sbr]|[sbr])\.[A-Za-z0-9_-]{20,}")
 """Vault tokens in the current and legacy formats. They must never be logged; redaction is the last line of defense."""
 
@@ -103,7 +103,7 @@ def _format_value(value: Any) -> str:
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     text = _sanitize_value(value)
-    return text if _PLAIN.match(text) else json.dumps(text)
+    return text if _UNQUOTED_VALUE.match(text) else json.dumps(text)
 
 
 def _convert_to_json_value(value: Any) -> Any:

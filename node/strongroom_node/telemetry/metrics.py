@@ -27,11 +27,11 @@ from strongroom_node.telemetry.processes import render_process_metrics
 from strongroom_node.telemetry.series import BoundedSeries, Counter, Labels, Summary, WatchedCounter, WatchedSummary
 
 PROMETHEUS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
-_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
+_DECLARATIONS_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
 TENANT_MOUNTS: Final = "sys/namespaces/"
 """The mount label of all mounts outside the root namespace. Tenants could otherwise create any number of series."""
 
-_MILLISECONDS: Final = 1000.0
+_MILLISECONDS_PER_SECOND: Final = 1000.0
 _OPEN_METRICS: Final = "application/openmetrics-text"
 
 
@@ -129,7 +129,7 @@ class Metrics:
 
     def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
         """Record a request's duration. `mount_path` is empty if no mount handled it."""
-        milliseconds = seconds * _MILLISECONDS
+        milliseconds = seconds * _MILLISECONDS_PER_SECOND
         (self._logins if is_login else self._requests).observe(milliseconds)
         if mount_path:
             key = (operation, mount_path)
@@ -157,11 +157,13 @@ class Metrics:
         """Record a call to the seal to `encrypt` or `decrypt` a key."""
         self.counter(f"seal.{operation}").add()
         self.counter(f"seal.{operation}.error").add(float(is_failed))
-        self.summary(f"seal.{operation}.time").observe(seconds * _MILLISECONDS)
+        self.summary(f"seal.{operation}.time").observe(seconds * _MILLISECONDS_PER_SECOND)
 
     def record_snapshot_saved(self, name: str, seconds: float, size: int) -> None:
         """Count a snapshot that the schedule `name` has saved."""
-        self.summary("autosnapshots.save.duration", snapshot_config_name=name).observe(seconds * _MILLISECONDS)
+        self.summary("autosnapshots.save.duration", snapshot_config_name=name).observe(
+            seconds * _MILLISECONDS_PER_SECOND
+        )
         self.gauge("autosnapshots.snapshot.size", size, snapshot_config_name=name)
 
     def record_snapshot_failed(self, name: str) -> None:
@@ -174,7 +176,9 @@ class Metrics:
 
     def record_snapshots_rotated(self, name: str, seconds: float) -> None:
         """Count a deletion of old snapshots by the schedule `name`."""
-        self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(seconds * _MILLISECONDS)
+        self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(
+            seconds * _MILLISECONDS_PER_SECOND
+        )
 
     def tick(self) -> None:
         """Close the current interval. Called every ten seconds."""
@@ -240,7 +244,7 @@ class Metrics:
         routes: dict[str, list[Summary]] = {}
         for (operation, mount), series in self._routes.by_key.items():
             routes.setdefault(f"route.{operation}.{mount.replace('/', '-')}", []).append(series)
-        declaration = _BY_NAME["route.{operation}.{mount}"]
+        declaration = _DECLARATIONS_BY_NAME["route.{operation}.{mount}"]
         seen_names: set[str] = set()
         for name, route_series in routes.items():
             if to_prometheus_name(name) not in seen_names:  # distinct mount paths may map to the same Prometheus name
@@ -273,7 +277,7 @@ class Metrics:
         yield from self.usage
 
     def _build_family(self, name: str, points: list[MetricPoint]) -> MetricFamily:
-        declaration = _BY_NAME[name]
+        declaration = _DECLARATIONS_BY_NAME[name]
         if "cluster" in declaration.labels:
             cluster = ("cluster", self._cluster())
             points = [replace(point, labels=tuple(sorted((*point.labels, cluster)))) for point in points]
@@ -309,7 +313,7 @@ def get_hostname() -> str:
 
 def _normalize_labels(name: str, labels: dict[str, str]) -> Labels:
     """Return the labels in sorted order. An undeclared metric or label is a bug and raises KeyError."""
-    unknown = labels.keys() - set(_BY_NAME[name].labels)
+    unknown = labels.keys() - set(_DECLARATIONS_BY_NAME[name].labels)
     if unknown:
         raise KeyError(f"{name} has no label {', '.join(sorted(unknown))}")
     return tuple(sorted(labels.items()))

@@ -28,7 +28,7 @@ class LogStream:
         """Set up the stream. Buffering starts only when the first chunk is requested."""
         self._log, self._level, self._render, self._on_change = log, level, render, on_change
         self._lines: deque[str] = deque()
-        self._dropped = 0
+        self._dropped_lines = 0
         self._line_available = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._unsubscribe: Callable[[], None] | None = None
@@ -57,14 +57,14 @@ class LogStream:
         """Buffer a line, or count it as dropped if the buffer is full. May be called from any thread."""
         count = len(self._lines)
         if count >= LINES_MAX:
-            self._dropped += 1
+            self._dropped_lines += 1
             return
-        if self._dropped:
+        if self._dropped_lines:
             drop_notice = LogMessage(
-                entry.timestamp, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped}
+                entry.timestamp, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped_lines}
             )
             self._lines.append(self._render(drop_notice))
-            self._dropped = 0
+            self._dropped_lines = 0
         self._lines.append(self._render(entry))
         with suppress(RuntimeError):  # the loop is closed, so there is no reader
             self._loop.call_soon_threadsafe(self._line_available.set)

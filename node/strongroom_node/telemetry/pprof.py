@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-_VARINT: Final = 0
-_BYTES: Final = 2
+_WIRE_TYPE_VARINT: Final = 0
+_WIRE_TYPE_BYTES: Final = 2
 
 
 class StackFrame(NamedTuple):
@@ -91,11 +91,11 @@ def _encode_varint(value: int) -> bytes:
 
 
 def _encode_int_field(field: int, value: int) -> bytes:
-    return _encode_varint(field << 3 | _VARINT) + _encode_varint(value)
+    return _encode_varint(field << 3 | _WIRE_TYPE_VARINT) + _encode_varint(value)
 
 
 def _encode_bytes_field(field: int, value: bytes) -> bytes:
-    return _encode_varint(field << 3 | _BYTES) + _encode_varint(len(value)) + value
+    return _encode_varint(field << 3 | _WIRE_TYPE_BYTES) + _encode_varint(len(value)) + value
 
 
 def _encode_packed_field(field: int, values: Iterable[int]) -> bytes:

@@ -16,15 +16,15 @@ _PER_PROCESS_METRICS: Final = frozenset({"process_start_time_seconds", "process_
 
 def read_memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
     """Return the total virtual and resident memory, skipping processes that have exited."""
-    total = resident = 0
+    virtual_bytes = resident_bytes = 0
     for pid in pids:
         try:
             sizes = Path(f"/proc/{pid}/statm").read_text().split()
         except OSError:
             continue
-        total += int(sizes[0]) * _PAGE_BYTES
-        resident += int(sizes[1]) * _PAGE_BYTES
-    return total, resident
+        virtual_bytes += int(sizes[0]) * _PAGE_BYTES
+        resident_bytes += int(sizes[1]) * _PAGE_BYTES
+    return virtual_bytes, resident_bytes
 
 
 def render_process_metrics(pids: Iterable[int]) -> str:
@@ -35,11 +35,11 @@ def render_process_metrics(pids: Iterable[int]) -> str:
     from prometheus_client import CollectorRegistry, generate_latest  # noqa: PLC0415 -- costs 40 ms
 
     registry = CollectorRegistry()
-    registry.register(_Sum(pids))
+    registry.register(_SummingProcessCollector(pids))
     return generate_latest(registry).decode()
 
 
-class _Sum:
+class _SummingProcessCollector:
     def __init__(self, pids: Iterable[int]) -> None:
         self._pids = pids
 

@@ -19,8 +19,8 @@ from strongroom_node.telemetry.pprof import Profile, Stack, StackFrame
 SAMPLE_INTERVAL_SECONDS: Final = 0.01
 """The sampling period, the same as in Go."""
 
-_DEPTH_MAX: Final = 128
-_TYPES_MAX: Final = 500
+_STACK_DEPTH_MAX: Final = 128
+_HEAP_TYPES_MAX: Final = 500
 
 
 def profile_tasks_and_threads() -> Profile:
@@ -46,7 +46,7 @@ def profile_heap() -> Profile:
         sizes[kind] += sys.getsizeof(tracked_object, 0)
     stacks: dict[Stack, tuple[int, ...]] = {
         (StackFrame(f"{kind.__module__}.{kind.__qualname__}"),): (counts[kind], size)
-        for kind, size in sizes.most_common(_TYPES_MAX)
+        for kind, size in sizes.most_common(_HEAP_TYPES_MAX)
     }
     return Profile((("inuse_objects", "count"), ("inuse_space", "bytes")), stacks)
 
@@ -88,7 +88,7 @@ def _get_thread_frames() -> dict[int, FrameType]:
 
 def _capture_stack(frame: FrameType | None) -> Stack:
     frames: list[StackFrame] = []
-    while frame is not None and len(frames) < _DEPTH_MAX:
+    while frame is not None and len(frames) < _STACK_DEPTH_MAX:
         frames.append(_describe_frame(frame.f_code, frame.f_lineno))
         frame = frame.f_back
     return tuple(frames)
@@ -97,7 +97,7 @@ def _capture_stack(frame: FrameType | None) -> Stack:
 def _capture_task_stack(awaitable: Coroutine[Any, Any, Any] | Any) -> Stack:
     """Return the chain of coroutines that a task awaits, innermost first."""
     frames: list[StackFrame] = []
-    while isinstance(awaitable, CoroutineType) and len(frames) < _DEPTH_MAX:
+    while isinstance(awaitable, CoroutineType) and len(frames) < _STACK_DEPTH_MAX:
         frame = awaitable.cr_frame
         if frame is not None:
             frames.append(_describe_frame(frame.f_code, frame.f_lineno))

@@ -36,9 +36,9 @@ class RuntimeMetrics:
         yield MetricReading("runtime.total_gc_runs", runs)
         yield MetricReading("runtime.total_gc_pause_ns", self._pause_ns)
         yield MetricReading("runtime.num_goroutines", threading.active_count() + len(_list_tasks()))
-        total, resident = read_memory_bytes(self._pids())
-        yield MetricReading("runtime.sys_bytes", total)
-        yield MetricReading("runtime.alloc_bytes", resident)
+        virtual_bytes, resident_bytes = read_memory_bytes(self._pids())
+        yield MetricReading("runtime.sys_bytes", virtual_bytes)
+        yield MetricReading("runtime.alloc_bytes", resident_bytes)
 
     def _on_collection(self, phase: str, _info: dict[str, Any]) -> None:
         if phase == "start":

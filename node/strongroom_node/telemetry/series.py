@@ -18,7 +18,7 @@ RING_SIZE: Final = 1024
 A power of two.
 """
 
-_MASK: Final = RING_SIZE - 1
+_RING_MASK: Final = RING_SIZE - 1
 QUANTILES: Final = (0.5, 0.9, 0.99)
 
 Labels = tuple[tuple[str, str], ...]
@@ -45,23 +45,27 @@ class IntervalStats:
 class _BaseCounter:
     """The base class of counters. `value` never decreases."""
 
-    __slots__ = ("_has_ticked", "_interval_start", "_last")
+    __slots__ = ("_has_ticked", "_interval_start", "_last_interval")
 
     value: float
 
     def __init__(self) -> None:
         self._interval_start = 0.0
-        self._last = 0.0
+        self._last_interval = 0.0
         self._has_ticked = False
 
     def tick(self) -> None:
         """Close the current interval."""
-        self._last, self._interval_start, self._has_ticked = self.value - self._interval_start, self.value, True
+        self._last_interval, self._interval_start, self._has_ticked = (
+            self.value - self._interval_start,
+            self.value,
+            True,
+        )
 
     @property
     def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
-        increase = self._last if self._has_ticked else self.value
+        increase = self._last_interval if self._has_ticked else self.value
         unit = 1.0 if increase else 0.0
         return IntervalStats(round(increase), increase, unit, unit)
 
@@ -101,7 +105,7 @@ class _BaseSummary:
     `count` and `total` never decrease; the latest `RING_SIZE` observations are retained.
     """
 
-    __slots__ = ("_interval_start", "_interval_start_total", "_last", "_previous_interval_start")
+    __slots__ = ("_interval_start", "_interval_start_total", "_last_interval", "_previous_interval_start")
 
     count: int
     total: float
@@ -109,14 +113,14 @@ class _BaseSummary:
     def __init__(self) -> None:
         self._interval_start = self._previous_interval_start = 0
         self._interval_start_total = 0.0
-        self._last: IntervalStats | None = None
+        self._last_interval: IntervalStats | None = None
 
     def _get_latest_values(self, count: int) -> list[float]:
         return [0.0] * min(count, RING_SIZE)
 
     def tick(self) -> None:
         """Close the current interval."""
-        self._last = self._compute_interval()
+        self._last_interval = self._compute_interval()
         self._previous_interval_start, self._interval_start, self._interval_start_total = (
             self._interval_start,
             self.count,
@@ -126,7 +130,7 @@ class _BaseSummary:
     @property
     def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
-        return self._compute_interval() if self._last is None else self._last
+        return self._compute_interval() if self._last_interval is None else self._last_interval
 
     def quantiles(self) -> list[float]:
         """Return the `QUANTILES` of the latest observations of the last two intervals, or NaN if there are none."""
@@ -160,11 +164,11 @@ class Summary(_BaseSummary):
         """Add an observation."""
         self.count = count = self.count + 1
         self.total += value
-        self._ring[count & _MASK] = value
+        self._ring[count & _RING_MASK] = value
 
     def _get_latest_values(self, count: int) -> list[float]:
         available = min(count, RING_SIZE)
-        return [self._ring[number & _MASK] for number in range(self.count - available + 1, self.count + 1)]
+        return [self._ring[number & _RING_MASK] for number in range(self.count - available + 1, self.count + 1)]
 
 
 class ObservationSource(Protocol):
@@ -214,13 +218,13 @@ class BoundedSeries(Generic[K, S]):
 
     def get(self, key: K) -> S | None:
         """Return the series for a key, creating it if necessary. Return None if that would exceed the limit."""
-        existing_series = self.by_key.get(key)
-        if existing_series is None:
+        series = self.by_key.get(key)
+        if series is None:
             if len(self.by_key) >= self._limit:
                 self.rejected_count += 1
                 return None
-            existing_series = self.by_key[key] = self._create_series()
-        return existing_series
+            series = self.by_key[key] = self._create_series()
+        return series
 
     def remove_where(self, predicate: Callable[[K], bool]) -> None:
         """Delete the series whose keys satisfy `predicate`, which frees capacity for others."""

@@ -1,7 +1,7 @@
 """Detects stalls of the event loop, and logs what the loop was doing.
 
-A timer on the loop records a heartbeat, and a thread samples the loop's stack when the heartbeat is late. Requests take
-no part in this, so they cost nothing more.
+A timer on the loop records a heartbeat, and a thread samples the loop's stack when the heartbeat is late. This adds no
+work to a request.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ STALL_SECONDS: Final = 0.1
 """A longer gap between two heartbeats is a stall."""
 
 HEARTBEAT_INTERVAL_SECONDS: Final = 0.025
-"""A stall's reported duration is at most this much too long."""
+"""The reported duration of a stall exceeds the real one by at most this interval."""
 
 STUCK_SECONDS: Final = 5.0
 """After this time the thread logs a stall that is still in progress, because it may never end."""
@@ -72,7 +72,7 @@ class StallWatchdog:
 
     def __init__(self, record_stall: Callable[[float], object]) -> None:
         self._record_stall = record_stall
-        self._limit = LogLimit()
+        self._log_limit = LogLimit()
         self._heartbeat = 0.0
         self._sample: tuple[float, dict[str, Any]] = (0.0, {})
         """The log fields of the latest sample, with the heartbeat that preceded it."""
@@ -97,7 +97,7 @@ class StallWatchdog:
     def _report_stall(self, started_at: float, cpu_seconds: float) -> None:
         seconds = self._heartbeat - started_at
         self._record_stall(seconds * 1000)
-        omitted = self._limit.admit(self._heartbeat, seconds)
+        omitted = self._log_limit.admit(self._heartbeat, seconds)
         if omitted is None:
             return
         sampled_after, sample = self._sample

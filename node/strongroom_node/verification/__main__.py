@@ -26,18 +26,20 @@ from strongroom_storage.errors import RootKeyInvalid
 _NICENESS: Final = 5  # the node's requests come first
 
 
-def _request_root_key(channel: BufferedRWPair, scratch: Path, stored: StoredRootKey) -> bytes:
+def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: StoredRootKey) -> bytes:
     with suppress(process_memory.MemoryLockFailed):  # it succeeds wherever it does for the node
         process_memory.lock_memory()
         hardening.unlock_file_mappings(scratch)
-    channel.write(encode_line(VerifierMessage(key_request=KeyRequest(stored.seal_type, stored.wrapped))))
+    channel.write(
+        encode_line(VerifierMessage(key_request=KeyRequest(stored_root_key.seal_type, stored_root_key.wrapped)))
+    )
     channel.flush()
     response = msgspec.json.decode(channel.readline(), type=KeyResponse)
     if response.reason is not None:
         raise VerificationFailed(response.reason, response.error)
     if response.is_assumed:
         try:
-            stored.barrier.unseal(response.root_key)
+            stored_root_key.barrier.unseal(response.root_key)
         except RootKeyInvalid as error:
             message = "the snapshot is from another cluster or from before a rekey: verify it with its unseal keys"
             raise VerificationFailed(FailureReason.KEY_REQUIRED, message) from error

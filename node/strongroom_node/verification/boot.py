@@ -86,11 +86,13 @@ async def _sample_mount(components: Components, mount: Mount) -> int:
         return 0  # a plugin's reads may reach an external system, and a cubbyhole needs its token
     reads = 0
     for path in route.table.paths:
-        literal, _, rest = path.pattern.partition("{")
-        if path.setting and not rest:
-            reads += await _send_request(route, Operation.READ, literal) is not None
-        if path.list is not None and (not rest or (rest.endswith("*}") and "{" not in rest)):
-            reads += await _sample_collection(route, literal.rstrip("/") + "/" if literal else "")
+        literal_prefix, _, pattern_suffix = path.pattern.partition("{")
+        if path.setting and not pattern_suffix:
+            reads += await _send_request(route, Operation.READ, literal_prefix) is not None
+        if path.list is not None and (
+            not pattern_suffix or (pattern_suffix.endswith("*}") and "{" not in pattern_suffix)
+        ):
+            reads += await _sample_collection(route, literal_prefix.rstrip("/") + "/" if literal_prefix else "")
     return reads
 
 
@@ -112,10 +114,10 @@ async def _sample_collection(route: Route, collection: str) -> int:
 
 async def _send_request(route: Route, operation: Operation, relative: str) -> dict[str, Any] | None:
     """Call a handler that has no side effects. Return its data, or None if there is nothing to read."""
-    matched = route.match(relative, operation)
-    if matched is None:
+    route_match = route.match(relative, operation)
+    if route_match is None:
         return None
-    declaration, captures = matched
+    declaration, captures = route_match
     handler = declaration.handlers.get(operation)
     if handler is None or declaration.side_effects:
         return None

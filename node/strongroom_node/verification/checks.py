@@ -28,7 +28,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import RESERVED, TENANT_PREFIX, is_bootstrap_key
 from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
 
-_PROGRESS_RECORDS: Final = 4096
+_PROGRESS_INTERVAL_RECORDS: Final = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +83,9 @@ def check_store(store: ScratchStore, verdict: Verdict, on_progress: Callable[[st
 
 def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[StoredRootKey], bytes]) -> None:
     """Unseal the scratch store, and authenticate the checksums with its root key."""
-    stored = _read_stored_root_key(barrier)
+    stored_root_key = _read_stored_root_key(barrier)
     try:
-        root_key = unwrap(stored)
+        root_key = unwrap(stored_root_key)
         barrier.unseal(root_key)
     except RootKeyInvalid as error:
         raise VerificationFailed(FailureReason.WRONG_KEY, "the root key does not decrypt the keyring") from error
@@ -112,7 +112,7 @@ def _read_stored_root_key(barrier: Barrier) -> StoredRootKey:
 def _decrypt_records(store: ScratchStore, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
     decrypt = store.barrier.open
     for position, (key, record) in enumerate(store.scan()):
-        if not position % _PROGRESS_RECORDS:
+        if not position % _PROGRESS_INTERVAL_RECORDS:
             on_progress("Decrypting", position / store.record_count)
         if key.startswith(RESERVED) or is_bootstrap_key(key):
             continue
@@ -170,7 +170,7 @@ def _check_secrets(
             verdict.secrets += 1
             verdict.versions += len(keys)
             expected_sum += sum(map(hash, keys))
-            if not verdict.secrets % _PROGRESS_RECORDS:
+            if not verdict.secrets % _PROGRESS_INTERVAL_RECORDS:
                 on_progress("Checking versions", (verdict.secrets + verdict.versions) / store.record_count)
         if expected_sum != sum(hash(key) for key, _ in store.scan((prefix + VERSIONS).encode())):
             verdict.versions_without_data += sum(

@@ -24,7 +24,7 @@ def export_secrets(
     """Authenticate an archive, and send the records that the query selects. The verdict covers only those."""
     try:
         with open_scratch_store(options.scratch, options.spare_bytes) as store:
-            contents = store.load(archive, lambda _done: None)
+            contents = store.load(archive, lambda _read_bytes: None)
             unseal_snapshot(store.barrier, contents, options.unwrap)
             namespace_id = _find_namespace_id(store, query.namespace_path)
             mounts = list(filter(is_versioned_mount, load_mounts(store, namespace_id))) if namespace_id else []

@@ -70,23 +70,26 @@ def _create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -
         raise ValueError(str(error)) from error
 
 
-def _unwrap_root_key(seals: tuple[Seal, Seal | None] | None, read_share: ShareReader, stored: StoredRootKey) -> bytes:
+def _unwrap_root_key(
+    seals: tuple[Seal, Seal | None] | None, read_share: ShareReader, stored_key: StoredRootKey
+) -> bytes:
     """Unwrap the root key as a starting server would, including with the disabled seal of a migration."""
-    is_shamir = stored.seal_type == ShamirSeal.kind
+    seal_type = stored_key.seal_type
+    is_shamir = seal_type == ShamirSeal.kind
     if seals is None and not is_shamir:
-        message = f'the snapshot is sealed with "{stored.seal_type}", and recovery keys cannot decrypt it: use -config'
+        message = f'the snapshot is sealed with "{seal_type}", and recovery keys cannot decrypt it: use -config'
         raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
-    keys = RootKeyStore(stored.barrier, *(seals or (ShamirSeal(), None)))
-    if keys.active_seal.kind != stored.seal_type:
-        message = f'the snapshot is sealed with "{stored.seal_type}", but the configured seal is "{keys.seal.kind}"'
+    key_store = RootKeyStore(stored_key.barrier, *(seals or (ShamirSeal(), None)))
+    if key_store.active_seal.kind != seal_type:
+        message = f'the snapshot is sealed with "{seal_type}", but the configured seal is "{key_store.seal.kind}"'
         raise VerificationFailed(FailureReason.WRONG_KEY, message)
-    unseal_key = collect_shares(read_share, keys.read_share_plan().threshold) if is_shamir else None
+    unseal_key = collect_shares(read_share, key_store.read_share_plan().threshold) if is_shamir else None
 
     async def unwrap() -> bytes:
-        await keys.resolve_active_seal()
-        return await keys.unwrap_root_key(unseal_key)
+        await key_store.resolve_active_seal()
+        return await key_store.unwrap_root_key(unseal_key)
 
-    with translate_seal_errors(stored.seal_type):
+    with translate_seal_errors(seal_type):
         return asyncio.run(unwrap())
 
 

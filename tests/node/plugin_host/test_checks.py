@@ -13,7 +13,7 @@ from support.fakes.plugin import install_script
 from strongroom_node.plugin_host import handshake, logs
 from strongroom_node.plugin_host.backend import messages, paths, responses
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary, open_verified
-from strongroom_node.plugin_host.errors import TEXT_LENGTH_MAX, PluginFailed, PluginUnavailable
+from strongroom_node.plugin_host.errors import TEXT_CHARACTERS_MAX, PluginFailed, PluginUnavailable
 from strongroom_node.system.openapi.external import parse_document
 
 BINARY = PluginBinary("fake", "secret", "fake", "")
@@ -95,7 +95,7 @@ async def test_output_is_sanitized_truncated_and_limited(monkeypatch):
     assert [(record["log_level"], record["plugin"], record["text"]) for record in records[:3]] == [
         ("warning", "fake", "a \ufffd[2J plugin=other"),
         ("error", "fake", "[ERROR] split"),
-        ("info", "fake", "x" * TEXT_LENGTH_MAX),
+        ("info", "fake", "x" * TEXT_CHARACTERS_MAX),
     ]
     assert [record["event"] for record in records[logs.LINES_PER_SECOND_MAX :]] == ["dropping plugin output"]
 

@@ -1,6 +1,7 @@
 """The `awskms` provider: keys in AWS KMS.
 
-It signs its own calls, unlike the seal: the AWS SDK would read the node's environment and files for a tenant too.
+Unlike the seal, it signs its requests without the AWS SDK, which would read the node's environment and files even for
+a tenant's configuration.
 """
 
 import re

@@ -16,7 +16,7 @@ from strongroom_node.seals.gcpckms import KMS
 DATA_BYTES_MAX: Final = 65 << 10
 """Cloud KMS accepts 64 KiB, and adds less than 1 KiB to a ciphertext. The limit bounds the time for checksums."""
 
-_CORRUPTED: Final = "a call to Cloud KMS was corrupted in transit, or its response is invalid"
+_CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit, or its response is invalid"
 
 
 class CloudKMSKeyClient:
@@ -42,7 +42,7 @@ class CloudKMSKeyClient:
         response = await self._gcp.call("GET", f"{url}/publicKey", operation="read the public key")
         pem = str(response.get("pem", ""))
         if response.get("pemCrc32c") != str(compute_crc32c(pem.encode())) or not (blocks := parse_pem_blocks(pem)):
-            raise UpstreamFailed(_CORRUPTED)
+            raise UpstreamFailed(_CORRUPTED_MESSAGE)
         return load_der_public_key(blocks[0].der)
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
@@ -85,9 +85,9 @@ def _decode_checked(response: dict[str, Any], name: str) -> bytes:
     try:
         content = decode_base64(str(response.get(name, "")))
     except ValueError:
-        raise UpstreamFailed(_CORRUPTED) from None
+        raise UpstreamFailed(_CORRUPTED_MESSAGE) from None
     if response.get(f"{name}Crc32c") != str(compute_crc32c(content)):
-        raise UpstreamFailed(_CORRUPTED)
+        raise UpstreamFailed(_CORRUPTED_MESSAGE)
     return content
 
 

@@ -101,17 +101,17 @@ def _find_key(session: Session, key: Settings) -> Any:
         raise BadRequest("must set one of 'id', 'label'")
     classes = ObjectClass.PRIVATE_KEY, ObjectClass.SECRET_KEY
     matches = [match for kind in classes for match in list(session.get_objects(query | {Attribute.CLASS: kind}))]
-    return _require_one(matches, "key with this label and id")
+    return _require_single_match(matches, "key with this label and id")
 
 
-def _find_public_half(session: Session, private_key: Any) -> Any:
+def _find_public_key(session: Session, private_key: Any) -> Any:
     """Return the public key with the private key's ID, or else its label. The labels of a pair may differ."""
     name = {Attribute.ID: private_key.id} if private_key.id else {Attribute.LABEL: private_key.label}
     query: dict[Attribute, Any] = {Attribute.CLASS: ObjectClass.PUBLIC_KEY, Attribute.KEY_TYPE: private_key.key_type}
-    return _require_one(list(session.get_objects(query | name)), "public key for the private key")
+    return _require_single_match(list(session.get_objects(query | name)), "public key for the private key")
 
 
-def _require_one(matches: list[Any], description: str) -> Any:
+def _require_single_match(matches: list[Any], description: str) -> Any:
     if len(matches) != 1:
         raise BadRequest(f"the token has {'more than one' if matches else 'no'} {description}")
     return matches[0]
@@ -123,17 +123,19 @@ def _read_public_key(session: Session, key: Settings) -> ExternalPublicKey | Non
         case KeyType.AES:
             return None
         case KeyType.RSA:
-            return load_der_public_key(encode_rsa_public_key(_find_public_half(session, private_key)))
+            return load_der_public_key(encode_rsa_public_key(_find_public_key(session, private_key)))
         case KeyType.EC:
-            return load_der_public_key(encode_ec_public_key(_find_public_half(session, private_key)))
+            return load_der_public_key(encode_ec_public_key(_find_public_key(session, private_key)))
         case KeyType.EC_EDWARDS:
-            point = _find_public_half(session, private_key)[Attribute.EC_POINT]
+            point = _find_public_key(session, private_key)[Attribute.EC_POINT]
             if len(point) in {32, 34}:  # raw, or in an OCTET STRING
                 return ed25519.Ed25519PublicKey.from_public_bytes(point[-32:])
     raise BadRequest("the key is not an RSA, ECDSA, Ed25519 or AES key")
 
 
-def _run(target: Any, operation: str, key: Settings, data: bytes, mechanism: Mechanism, parameter: object) -> bytes:
+def _run_operation(
+    target: Any, operation: str, key: Settings, data: bytes, mechanism: Mechanism, parameter: object
+) -> bytes:
     """Run an operation that both the key's attributes and the `mechanism` setting allow."""
     allowed = key["mechanism"].upper().replace("-", "_").removeprefix("CKM_")
     if allowed not in {"", mechanism.name, str(mechanism.value), f"0X{mechanism.value:X}", f"0X{mechanism.value:04X}"}:
@@ -149,7 +151,7 @@ def _run(target: Any, operation: str, key: Settings, data: bytes, mechanism: Mec
 
 
 def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes:
-    sign = partial(_run, _find_key(session, key), "sign", key)
+    sign = partial(_run_operation, _find_key(session, key), "sign", key)
     if signing_input.hash is None:
         return sign(signing_input.message or b"", Mechanism.EDDSA, None)
     if not signing_input.is_rsa:
@@ -165,15 +167,17 @@ def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes
 def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
     target = _find_key(session, key)
     if target.key_type == KeyType.RSA:
-        public_key, parameter = _find_public_half(session, target), _build_oaep_parameter(key, associated_data)
-        return _run(public_key, "encrypt", key, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
+        public_key, parameter = _find_public_key(session, target), _build_oaep_parameter(key, associated_data)
+        return _run_operation(public_key, "encrypt", key, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
     nonce = random_bytes(_NONCE_BYTES)
-    return nonce + _run(target, "encrypt", key, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None))
+    return nonce + _run_operation(
+        target, "encrypt", key, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None)
+    )
 
 
 def _decrypt(ciphertext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
     target = _find_key(session, key)
-    decrypt = partial(_run, target, "decrypt", key)
+    decrypt = partial(_run_operation, target, "decrypt", key)
     if target.key_type == KeyType.RSA:
         return decrypt(ciphertext, Mechanism.RSA_PKCS_OAEP, _build_oaep_parameter(key, associated_data))
     if len(ciphertext) < _NONCE_BYTES + _TAG_BYTES:

@@ -33,7 +33,7 @@ class MountCallbacks:
         """
 
     def declare(self) -> Callbacks:
-        """Return the methods."""
+        """Return the gRPC methods that the backend may call."""
         system, mount = self._system, self._mount
         return {
             "/pb.Storage/Get": (TextMessage, self._get),

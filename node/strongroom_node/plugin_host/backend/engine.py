@@ -32,11 +32,11 @@ from strongroom_storage.errors import StorageError
 SETUP_RETRY_SECONDS: Final = 1.0
 """The delay after a failed setup. Each attempt may start a process, and needs no token."""
 
-_SETUP_FAILED: Final = "its setup failed; see the server's log"
+_SETUP_FAILED_REASON: Final = "its setup failed; see the server's log"
 """The plugin's own text may quote its settings, and the caller is not authenticated yet."""
 
-_USER_ERROR: Final = 1
-_UNSUPPORTED_PATH: Final = 6
+_ERROR_TYPE_USER: Final = 1
+_ERROR_TYPE_UNSUPPORTED_PATH: Final = 6
 
 _log = structlog.get_logger("plugin")
 
@@ -51,9 +51,9 @@ class _Backend:
     openapi: bytes | None = None
 
     def select_declaration(self, relative: str) -> Path:
-        special = self.special_paths
+        special_paths = self.special_paths
         return paths.select_declaration(
-            relative, sudo_paths=special.root, unauthenticated_paths=special.unauthenticated
+            relative, sudo_paths=special_paths.root, unauthenticated_paths=special_paths.unauthenticated
         )
 
     async def send(self, message: messages.PluginRequest) -> messages.RequestReply:
@@ -73,7 +73,7 @@ class PluginEngine(Engine):
         self._setup_lock = asyncio.Lock()
         self._setup_retry_at = 0.0
         """When the next setup may start, in monotonic seconds."""
-        self._user_count = 0
+        self._calls_in_flight = 0
         self._is_closed = False
 
     # --- lifecycle
@@ -81,7 +81,7 @@ class PluginEngine(Engine):
     async def close(self) -> None:
         """Release the backend now, or after the last call in flight."""
         self._is_closed = True
-        if not self._user_count:
+        if not self._calls_in_flight:
             await self._release_backend()
 
     async def _release_backend(self) -> None:
@@ -91,13 +91,13 @@ class PluginEngine(Engine):
 
     @asynccontextmanager
     async def _use_backend(self) -> AsyncIterator[_Backend]:
-        self._user_count += 1
+        self._calls_in_flight += 1
         try:
             backend = self._backend
             yield backend if backend is not None and backend.instance.is_alive else await self._ensure_backend()
         finally:
-            self._user_count -= 1
-            if self._is_closed and not self._user_count:
+            self._calls_in_flight -= 1
+            if self._is_closed and not self._calls_in_flight:
                 await self._release_backend()
 
     async def _ensure_backend(self) -> _Backend:
@@ -108,7 +108,7 @@ class PluginEngine(Engine):
                 return self._backend
             await self._release_backend()
             if time.monotonic() < self._setup_retry_at:
-                raise PluginUnavailable(self._name, _SETUP_FAILED)
+                raise PluginUnavailable(self._name, _SETUP_FAILED_REASON)
             try:
                 binary = self._find_binary(self.mount)
             except BadRequest as error:  # as an outage, so that revocations do not use up their attempts
@@ -119,7 +119,7 @@ class PluginEngine(Engine):
             except (PluginUnavailable, PluginFailed, PluginCallRejected) as error:
                 _log.error("plugin setup failed", plugin=self._name, path=self.mount.path, reason=error.reason)
                 self._setup_retry_at = time.monotonic() + SETUP_RETRY_SECONDS
-                raise PluginUnavailable(self._name, _SETUP_FAILED) from None
+                raise PluginUnavailable(self._name, _SETUP_FAILED_REASON) from None
             finally:
                 if self._backend is None:
                     await instance.close()
@@ -139,12 +139,12 @@ class PluginEngine(Engine):
         ) != mount.is_auth:
             expected = "an auth method" if mount.is_auth else "a secrets engine"
             raise PluginUnavailable(self._name, f"it is not {expected}")
-        special = await instance.call("/pb.Backend/SpecialPaths", Empty(), messages.SpecialPathsReply)
+        paths_reply = await instance.call("/pb.Backend/SpecialPaths", Empty(), messages.SpecialPathsReply)
         error = (await instance.call("/pb.Backend/Initialize", Empty(), messages.InitializeReply)).error
         if error is not None:  # the mount still serves, as in Vault, so that its configuration can be corrected
             reason = sanitize_text(error.text)
             _log.error("plugin initialization failed", plugin=self._name, path=mount.path, reason=reason)
-        return _Backend(instance, callbacks, special.paths or messages.SpecialPaths())
+        return _Backend(instance, callbacks, paths_reply.paths or messages.SpecialPaths())
 
     # --- client requests
 
@@ -158,10 +158,10 @@ class PluginEngine(Engine):
         arguments = messages.RequestArgs(requests.build_client_request(self.mount, request))
         async with self._use_backend() as backend:
             reply = await backend.instance.call("/pb.Backend/HandleExistenceCheck", arguments, messages.ExistenceReply)
-        if reply.error is None or reply.error.type == _UNSUPPORTED_PATH:
+        if reply.error is None or reply.error.type == _ERROR_TYPE_UNSUPPORTED_PATH:
             return reply.exists or not reply.has_check
         reason = sanitize_text(reply.error.text)
-        if reply.error.type == _USER_ERROR:
+        if reply.error.type == _ERROR_TYPE_USER:
             raise BadRequest(format_multierror(reason))
         _log.error("plugin existence check failed", plugin=self._name, path=self.mount.path, reason=reason)
         raise PluginFailed(self._name, "its existence check failed; see the server's log")  # no policy was checked yet
@@ -238,7 +238,7 @@ class PluginEngine(Engine):
 
     # --- leases, tokens and periodic work
 
-    async def _send_confirmed(self, message: messages.PluginRequest) -> messages.RequestReply:
+    async def _send_if_active(self, message: messages.PluginRequest) -> messages.RequestReply:
         """Send a request that no pipeline has checked, after confirming that this node may change external systems."""
         await self.system.require_active()
         async with self._use_backend() as backend:
@@ -247,11 +247,11 @@ class PluginEngine(Engine):
 
     async def revoke_secret(self, request: Request) -> None:
         """Revoke a lease's secret."""
-        responses.decode_data(self._name, await self._send_confirmed(requests.build_lease_request(self.mount, request)))
+        responses.decode_data(self._name, await self._send_if_active(requests.build_lease_request(self.mount, request)))
 
     async def renew_secret(self, request: Request) -> Response:
         """Renew a lease's secret."""
-        reply = await self._send_confirmed(requests.build_lease_request(self.mount, request))
+        reply = await self._send_if_active(requests.build_lease_request(self.mount, request))
         data = responses.decode_data(self._name, reply)
         if (message := reply.response) is None or message.secret is None:
             raise BadRequest("lease is not renewable")
@@ -263,7 +263,7 @@ class PluginEngine(Engine):
         """Let the plugin approve the renewal of a token, and update its TTLs and groups."""
         if request.auth is None:
             raise BadRequest("lease is not renewable")
-        reply = await self._send_confirmed(requests.build_login_renewal(self.mount, request, request.auth))
+        reply = await self._send_if_active(requests.build_login_renewal(self.mount, request, request.auth))
         responses.decode_data(self._name, reply)
         if reply.response is None or (auth := reply.response.auth) is None:
             raise BadRequest("the auth method did not renew the token")
@@ -274,7 +274,7 @@ class PluginEngine(Engine):
 
     async def run_periodic_work(self) -> None:
         """Run the plugin's periodic function, and the rollback of its write-ahead log."""
-        reply = await self._send_confirmed(requests.build_mount_request(self.mount, Operation.ROLLBACK))
+        reply = await self._send_if_active(requests.build_mount_request(self.mount, Operation.ROLLBACK))
         try:
             with suppress(UnsupportedOperation):
                 responses.decode_data(self._name, reply)

@@ -41,11 +41,11 @@ def select_declaration(relative: str, *, sudo_paths: Iterable[str], unauthentica
 
 
 def matches_special_path(pattern: str, relative: str) -> bool:
-    """Return whether a path matches a pattern, in which `+` is any one segment and a final `*` is any rest."""
+    """Return whether a path matches a pattern, in which `+` is any one segment and a final `*` is any suffix."""
     is_prefix = pattern.endswith("*")
-    expected, segments = pattern.removesuffix("*").split("/"), relative.split("/")
-    if len(segments) < len(expected) or (len(segments) > len(expected) and not is_prefix):
+    pattern_segments, segments = pattern.removesuffix("*").split("/"), relative.split("/")
+    if len(segments) < len(pattern_segments) or (len(segments) > len(pattern_segments) and not is_prefix):
         return False
-    if is_prefix and segments[len(expected) - 1].startswith(expected[-1]):
-        expected.pop()
-    return all(name in {"+", segment} for name, segment in zip(expected, segments, strict=False))
+    if is_prefix and segments[len(pattern_segments) - 1].startswith(pattern_segments[-1]):
+        pattern_segments.pop()
+    return all(name in {"+", segment} for name, segment in zip(pattern_segments, segments, strict=False))

@@ -22,7 +22,7 @@ def encode_json(value: object) -> str:
 
 
 def build_timestamp(seconds: float) -> Timestamp:
-    """Convert Unix seconds."""
+    """Convert Unix seconds to a protobuf timestamp."""
     return Timestamp(*divmod(int(seconds * NANOSECONDS), NANOSECONDS))
 
 
@@ -87,8 +87,8 @@ def build_lease_request(mount: Mount, request: Request) -> PluginRequest:
 
 
 def build_login_renewal(mount: Mount, request: Request, entry: TokenEntry) -> PluginRequest:
-    """Build the renewal of a token, from what `responses.build_login` has stored with it."""
-    stored: dict[str, Any] = request.secret_data
+    """Build the renewal of a token, from the internal data that `responses.build_login` has stored."""
+    internal_data: dict[str, Any] = request.secret_data
     message = build_mount_request(mount, Operation.RENEW, entry.path.removeprefix(mount.path))
     message.connection = _describe_connection(request)
     options = messages.LeaseOptions(
@@ -100,21 +100,21 @@ def build_login_renewal(mount: Mount, request: Request, entry: TokenEntry) -> Pl
     )
     message.auth = messages.PluginAuth(
         lease=options,
-        internal_data=encode_json(stored.get("plugin")),
+        internal_data=encode_json(internal_data.get("plugin")),
         display_name=entry.display_name,
         policies=list(entry.policies),
         metadata=entry.meta,
         accessor=entry.accessor,
         period=int(entry.period * NANOSECONDS),
         entity_id=entry.entity_id,
-        group_aliases=[_build_alias(mount, name, {}) for name in stored.get("groups", ())],
+        group_aliases=[_build_alias(mount, name, {}) for name in internal_data.get("groups", ())],
         bound_cidrs=list(entry.bound_cidrs),
         token_policies=list(entry.policies),
         explicit_max_ttl=int(entry.explicit_max_ttl * NANOSECONDS),
         no_default_policy=entry.no_default_policy,
     )
-    if stored.get("alias"):
-        message.auth.alias = _build_alias(mount, stored["alias"], stored.get("alias_metadata", {}))
+    if internal_data.get("alias"):
+        message.auth.alias = _build_alias(mount, internal_data["alias"], internal_data.get("alias_metadata", {}))
     return message
 
 

@@ -1,4 +1,4 @@
-"""Validate and convert what a plugin returns. No I/O."""
+"""Validate and convert a plugin's responses. No I/O."""
 
 import base64
 import re
@@ -20,7 +20,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 
 WARNINGS_MAX: Final = 100
 
-_CODED_ERROR: Final = 3
+_ERROR_TYPE_CODED: Final = 3
 _STATUS_OF_TYPE: Final = {4: 400, 5: 405, 6: 404, 7: 400, 8: 403}
 _STATUS_OF_TEXT: Final = {
     "invalid request": 400,
@@ -61,7 +61,7 @@ def decode_object(name: str, text: str) -> dict[str, Any] | None:
 
 def build_error(error: messages.ProtoError, status: int, text: str) -> errors.RequestError:
     """Return the error with Vault's status for a Go error, or else with `status`."""
-    if error.type == _CODED_ERROR and 400 <= error.code <= 599:
+    if error.type == _ERROR_TYPE_CODED and 400 <= error.code <= 599:
         status = error.code
     else:
         status = _STATUS_OF_TYPE.get(error.type) or _STATUS_OF_TEXT.get(error.text, status)
@@ -75,7 +75,7 @@ def decode_data(name: str, reply: messages.RequestReply, *, is_login: bool = Fal
     if data and data.get("error") is not None and data.keys() <= {"error", "data"}:
         text = sanitize_text(str(data["error"]))
         failure: errors.RequestError = errors.BadRequest(text)
-        if reply.error is not None and reply.error.type != _CODED_ERROR:
+        if reply.error is not None and reply.error.type != _ERROR_TYPE_CODED:
             failure = build_error(reply.error, 400, text)
         failure.data = data["data"] if isinstance(data.get("data"), dict) else None
         raise failure

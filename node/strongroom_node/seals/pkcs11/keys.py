@@ -39,23 +39,23 @@ class HSMKeyService:
 
     async def decrypt_foreign(self, label: str, key_id: bytes, ciphertext: bytes) -> bytes:
         """Decrypt what OpenBao has encrypted with the named key, or else the configured one. It stores no mechanism."""
-        configured = self._settings.key
-        reference = replace(configured, label=label, id=key_id) if label or key_id else configured
+        configured_key = self._settings.key
+        reference = replace(configured_key, label=label, id=key_id) if label or key_id else configured_key
         return await self._sessions.call(lambda session: _decrypt(session, reference, ciphertext))
 
     async def run(self) -> None:
         """Do nothing: this service has no background work."""
 
     def _encrypt(self, session: Session, data_key: bytes) -> WrappedKey:
-        configured = self._settings.key
-        keys = _find_keys(session, configured, ObjectClass.PUBLIC_KEY)
+        configured_key = self._settings.key
+        keys = _find_keys(session, configured_key, ObjectClass.PUBLIC_KEY)
         if not keys and self._settings.generates_key:
-            keys = [_generate_key(session, configured)]
+            keys = [_generate_key(session, configured_key)]
         if self._settings.generates_key:  # nodes that start together may each have generated one
             keys = [min(keys, key=lambda key: bytes(key.id))]
         key = _select_key(keys, SealRefused("the token has no key with this key_label and key_id for the mechanism"))
-        mechanism = _choose_mechanism(configured, key)
-        reference = replace(configured, mechanism=mechanism)
+        mechanism = _choose_mechanism(configured_key, key)
+        reference = replace(configured_key, mechanism=mechanism)
         if mechanism != RSA_OAEP:  # the private half of a pair may have another label or ID
             reference = replace(reference, id=key.id)
         nonce = random_bytes(_get_nonce_bytes(mechanism)) if mechanism != RSA_OAEP else b""
@@ -93,9 +93,9 @@ def _find_keys(session: Session, reference: KeyReference, rsa_class: ObjectClass
     return [key for kind in kinds for key in list(session.get_objects(query | kind))]
 
 
-def _select_key(keys: list[Any], missing: SealError) -> Any:
+def _select_key(keys: list[Any], missing_key_error: SealError) -> Any:
     if not keys:
-        raise missing
+        raise missing_key_error
     if len(keys) > 1:
         raise SealRefused("several keys in the token match; set key_id or mechanism too")
     if not (hasattr(keys[0], "encrypt") or hasattr(keys[0], "decrypt")):

@@ -14,11 +14,11 @@ MECHANISMS: Final = {"AES_GCM": AES_GCM, "AES_CBC_PAD": AES_CBC_PAD, "AES_CBC": 
 """CBC needs no HMAC key here: a modified data key fails to open the envelope, which uses AES-GCM."""
 OAEP_HASHES: Final = ("sha1", "sha224", "sha256", "sha384", "sha512")
 
-_NO_HMAC: Final = "the envelope around the root key is authenticated already"
-_NO_DEFAULT: Final = "each wrapped key records its label"
+_NO_HMAC_REASON: Final = "the envelope around the root key is authenticated already"
+_NO_DEFAULT_REASON: Final = "each wrapped key records its label"
 UNUSED_SETTINGS: Final = {
-    **dict.fromkeys(("hmac_key_label", "hmac_key_id", "hmac_mechanism"), _NO_HMAC),
-    **dict.fromkeys(("default_key_label", "default_hmac_key_label"), _NO_DEFAULT),
+    **dict.fromkeys(("hmac_key_label", "hmac_key_id", "hmac_mechanism"), _NO_HMAC_REASON),
+    **dict.fromkeys(("default_key_label", "default_hmac_key_label"), _NO_DEFAULT_REASON),
     "max_parallel": "the seal sends one request at a time",
     "rsa_encrypt_local": "the HSM always encrypts",
 }

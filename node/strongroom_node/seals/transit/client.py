@@ -16,8 +16,8 @@ RESPONSE_BYTES_MAX: Final = 64 << 10
 """About a hundred times the size of a real response."""
 
 _ERROR_CHARACTERS_MAX: Final = 200
-_REDIRECTS: Final = frozenset({301, 302, 307, 308})
-_BUSY: Final = frozenset({412, 429, 472, 473})
+_REDIRECT_STATUSES: Final = frozenset({301, 302, 307, 308})
+_RETRYABLE_STATUSES: Final = frozenset({412, 429, 472, 473})
 
 
 class TransitResponse(msgspec.Struct):
@@ -29,7 +29,7 @@ class TransitResponse(msgspec.Struct):
 
     def __repr__(self) -> str:
         """Omit keys and tokens."""
-        return "<TransitAnswer>"
+        return "<TransitResponse>"
 
 
 class TransitRequestRejected(SealError):
@@ -72,7 +72,7 @@ class TransitClient:
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 response = await self._send(url, body)
-                if response.status in _REDIRECTS:  # e.g. standby to active; followed once, with the same scheme
+                if response.status in _REDIRECT_STATUSES:  # e.g. standby to active; followed once, with the same scheme
                     target = response.headers.get("location", "")
                     if not target.startswith(url.partition("://")[0] + "://"):
                         raise SealUnavailable("a redirect of the server leads elsewhere")
@@ -81,7 +81,7 @@ class TransitClient:
             raise SealUnavailable(f"no response in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
         except WebFailed as error:
             raise SealUnavailable(str(error)) from None
-        return self._read(response.status, response.body)
+        return self._decode_response(response.status, response.body)
 
     async def _send(self, url: str, body: dict[str, Any] | None) -> WebResponse:
         settings = self._settings
@@ -105,7 +105,7 @@ class TransitClient:
             headers["X-Vault-Namespace"] = settings.namespace
         return headers
 
-    def _read(self, status: int, body: bytes) -> TransitResponse:
+    def _decode_response(self, status: int, body: bytes) -> TransitResponse:
         """Decode a 200 response, or raise the error for any other status."""
         try:
             response = msgspec.json.decode(body, type=TransitResponse)
@@ -126,7 +126,7 @@ class TransitClient:
                 raise TransitNotFound("the server has no transit engine at mount_path")
             case 500:
                 raise TransitOperationFailed(message)
-            case _ if status >= 500 or status in _BUSY:
+            case _ if status >= 500 or status in _RETRYABLE_STATUSES:
                 raise SealUnavailable(message)
         raise SealRefused(message)
 

@@ -11,7 +11,7 @@ from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapF
 from strongroom_storage.seal.wrapped import WrappedKey
 
 _CIPHERTEXT: Final = re.compile(r"vault:(v[0-9]{1,9}):[A-Za-z0-9+/=]{1,4096}\Z")
-_NOT_TRANSIT: Final = "the response is not a valid transit response"
+_INVALID_RESPONSE: Final = "the response is not a valid transit response"
 
 
 class TransitKeyService:
@@ -31,7 +31,7 @@ class TransitKeyService:
         ciphertext = _require_string(response.data, "ciphertext")
         match = _CIPHERTEXT.match(ciphertext)
         if match is None:
-            raise SealUnavailable(_NOT_TRANSIT)
+            raise SealUnavailable(_INVALID_RESPONSE)
         settings = self._settings
         key_id = f"{settings.key_id_prefix}{settings.mount_path}/{settings.key_name}:{match[1]}"
         return WrappedKey(key_id, ciphertext.encode())
@@ -51,7 +51,7 @@ class TransitKeyService:
         try:
             return base64.b64decode(_require_string(response.data, "plaintext"), validate=True)
         except ValueError:
-            raise SealUnavailable(_NOT_TRANSIT) from None
+            raise SealUnavailable(_INVALID_RESPONSE) from None
 
     async def run(self) -> None:
         """Keep renewing the token, unless there is none or `disable_renewal` is set."""
@@ -67,5 +67,5 @@ class TransitKeyService:
 def _require_string(data: dict[str, Any] | None, name: str) -> str:
     value = (data or {}).get(name)
     if not isinstance(value, str):
-        raise SealUnavailable(_NOT_TRANSIT)
+        raise SealUnavailable(_INVALID_RESPONSE)
     return value

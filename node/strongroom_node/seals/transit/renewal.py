@@ -9,11 +9,11 @@ import structlog
 from strongroom_node.seals.transit.client import TransitRequestRejected, TransitResponse
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
-RETRY_SECONDS: Final = 10.0
+RETRY_INTERVAL_SECONDS: Final = 10.0
 """Renewal starts with a third of the TTL left, so even a one-minute token allows one retry."""
 
-_SECONDS_MIN: Final = 1.0
-_RENEW_AT: Final = 2 / 3
+_RENEWAL_DELAY_SECONDS_MIN: Final = 1.0
+_RENEWAL_TTL_FRACTION: Final = 2 / 3
 """The fraction of the TTL after which to renew, as in Vault's clients."""
 
 log = structlog.get_logger("seals")
@@ -31,7 +31,7 @@ def compute_renewal_delay(lease_seconds: float, *, is_renewable: bool) -> float 
     """Return the delay until the next renewal, or None if the token never expires or is not renewable."""
     if not is_renewable or lease_seconds <= 0:
         return None
-    return max(lease_seconds * _RENEW_AT, _SECONDS_MIN)
+    return max(lease_seconds * _RENEWAL_TTL_FRACTION, _RENEWAL_DELAY_SECONDS_MIN)
 
 
 class TransitTokenRenewer:
@@ -51,7 +51,7 @@ class TransitTokenRenewer:
                 if not is_retrying:
                     log.warning("seal token renewal failed; retrying", reason=str(error))
                 is_retrying = True
-                await self._sleep(RETRY_SECONDS)
+                await self._sleep(RETRY_INTERVAL_SECONDS)
                 continue
             except (SealRefused, TransitRequestRejected) as error:
                 if was_renewed:
@@ -59,16 +59,16 @@ class TransitTokenRenewer:
                 else:
                     log.warning("seal token renewal rejected; not retrying", reason=str(error))
                 return
-            lease, is_renewable = _parse_lease(response)
-            seconds = compute_renewal_delay(lease, is_renewable=is_renewable)
-            if seconds is None:
-                if lease > 0:
-                    log.warning("seal token is not renewable and will expire", ttl_seconds=lease)
+            ttl_seconds, is_renewable = _parse_lease(response)
+            delay_seconds = compute_renewal_delay(ttl_seconds, is_renewable=is_renewable)
+            if delay_seconds is None:
+                if ttl_seconds > 0:
+                    log.warning("seal token is not renewable and will expire", ttl_seconds=ttl_seconds)
                 return
             if is_retrying:
                 log.info("seal token renewed")
             is_retrying, was_renewed = False, True
-            await self._sleep(seconds)
+            await self._sleep(delay_seconds)
 
 
 def _parse_lease(response: TransitResponse) -> tuple[float, bool]:

@@ -83,12 +83,12 @@ def check_seal(config: ServerConfig) -> Iterator[Finding]:
         yield failure("seal", str(error), "Correct its stanza.")
         return
 
-    async def health() -> SealHealth:
+    async def check_health() -> SealHealth:
         async with asyncio.timeout(SEAL_TIMEOUT_SECONDS):
             return await seal.health()
 
     try:
-        seal_health = asyncio.run(health())
+        seal_health = asyncio.run(check_health())
     except TimeoutError:
         seal_health = SealHealth(is_healthy=False, reason="timed out")
     if not seal_health.is_healthy:

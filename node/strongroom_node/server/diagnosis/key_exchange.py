@@ -18,7 +18,7 @@ X25519MLKEM768: Final = 0x11EC
 """The group's number in IANA's registry of TLS supported groups."""
 OPENSSL_VERSION_MIN: Final = (3, 5)
 
-_SUPPORTED_GROUPS: Final = 10
+_SUPPORTED_GROUPS_EXTENSION: Final = 10
 _SESSION_ID_OFFSET: Final = 5 + 4 + 2 + 32
 """The record header, handshake header, version and random precede the session ID (RFC 8446, section 4.1.2)."""
 
@@ -27,12 +27,12 @@ def check_key_exchange(config: ServerConfig) -> Iterator[Finding]:
     """Report where the group is available. Its absence is not a warning, as many supported systems lack it."""
     if X25519MLKEM768 in list_default_groups():
         text = "is available"
-        if legacy := [
+        if legacy_addresses := [
             listener.address
             for listener in config.listeners
             if listener.type == "tcp" and not listener.tls_disable and listener.tls_max_version != "tls13"
         ]:
-            text += f", except at {', '.join(legacy)}, where tls_max_version excludes TLS 1.3"
+            text += f", except at {', '.join(legacy_addresses)}, where tls_max_version excludes TLS 1.3"
     elif ssl.OPENSSL_VERSION_INFO >= OPENSSL_VERSION_MIN:
         text = f"is not available: the configuration of {ssl.OPENSSL_VERSION} disables it"
     else:
@@ -49,7 +49,7 @@ def list_default_groups() -> list[int]:
     offset += 2  # the length of all extensions
     while offset + 4 <= len(hello):
         extension, length = struct.unpack_from("!HH", hello, offset)
-        if extension == _SUPPORTED_GROUPS:
+        if extension == _SUPPORTED_GROUPS_EXTENSION:
             return list(struct.unpack_from(f"!{length // 2 - 1}H", hello, offset + 6))
         offset += 4 + length
     return []

@@ -17,7 +17,7 @@ from strongroom_node.storages.membership import require_own_data
 from strongroom_storage import process_memory
 from strongroom_storage.memory_file import check_memory_files
 
-FILES_MIN: Final = 4096
+OPEN_FILES_MIN: Final = 4096
 """Each client uses one descriptor. This is several times what 1,000 clients and the node itself need."""
 
 _NETWORK_FILE_SYSTEMS: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "glusterfs", "nfs", "nfs4", "smb3"})
@@ -30,7 +30,7 @@ _OWNERSHIP_REPAIR: Final = (
     "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {directory}"
 )
 
-_MOUNTS: Final = Path("/proc/self/mountinfo")
+_MOUNTINFO_FILE: Final = Path("/proc/self/mountinfo")
 
 
 def check_limits(config: ServerConfig) -> Iterator[Finding]:
@@ -46,9 +46,9 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
         except process_memory.MemoryLockFailed as error:
             text = f"memory cannot be locked, so keys may be written to swap: {error}"
             yield warning("machine", text, "LimitMEMLOCK=infinity in the unit, IPC_LOCK for a container, or no swap.")
-    files = hardening.raise_file_limit() + hardening.FILES_RESERVED
-    if files < FILES_MIN:
-        text = f"the open file limit is only {files}, and each client connection uses one file descriptor"
+    file_limit = hardening.raise_file_limit() + hardening.FILES_RESERVED
+    if file_limit < OPEN_FILES_MIN:
+        text = f"the open file limit is only {file_limit}, and each client connection uses one file descriptor"
         yield warning("machine", text, "LimitNOFILE=65536 in the unit, or `ulimit -n 65536` before the start.")
 
 
@@ -58,8 +58,8 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     if directory is None:
         return
     ancestor = find_existing_ancestor(directory)
-    if fault := check_directory(directory) or check_ownership(directory):
-        yield fault
+    if finding := check_directory(directory) or check_ownership(directory):
+        yield finding
         return
     if directory.is_dir() and (owner := directory.stat().st_uid) != os.geteuid():
         text = f"{directory} belongs to user {owner}, and this command is run by {os.geteuid()}"
@@ -74,12 +74,12 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     if disk.free < compute_reserve(disk.total) + RESERVE_BYTES:
         text = f"only {disk.free >> 20} MiB are free at {ancestor}, so writes will soon be rejected"
         yield failure("storage", text, "Free disk space, or use a larger disk.")
-    kind = find_file_system_type(ancestor.resolve(), _MOUNTS.read_text(errors="replace"))
-    if kind in _NETWORK_FILE_SYSTEMS:
-        text = f"{ancestor} is on a network file system ({kind}), where the store can become corrupt"
+    file_system_type = find_file_system_type(ancestor.resolve(), _MOUNTINFO_FILE.read_text(errors="replace"))
+    if file_system_type in _NETWORK_FILE_SYSTEMS:
+        text = f"{ancestor} is on a network file system ({file_system_type}), where the store can become corrupt"
         yield failure("storage", text, "Use a local disk. The cluster replicates the data.")
-    elif kind in {"tmpfs", "ramfs"}:
-        text = f"{ancestor} is in memory ({kind}), and empty when the machine has been restarted"
+    elif file_system_type in {"tmpfs", "ramfs"}:
+        text = f"{ancestor} is in memory ({file_system_type}), and empty when the machine has been restarted"
         yield warning("storage", text, "Use a disk.")
 
 
@@ -99,13 +99,13 @@ def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
 def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
     """Check that the file of each `audit` stanza can be written or created, without doing either."""
     for declaration in config.audit_devices:
-        text = get_file_path(declaration.sink_options) if declaration.type == "file" else ""
-        if not text:
+        file_path = get_file_path(declaration.sink_options) if declaration.type == "file" else ""
+        if not file_path:
             continue
-        path = Path(text)
-        existing = find_existing_ancestor(path)
-        is_expected_kind = existing.is_file() if existing == path else existing.is_dir()
-        if not is_expected_kind or not os.access(existing, os.R_OK | os.W_OK):
+        path = Path(file_path)
+        existing_path = find_existing_ancestor(path)
+        is_expected_kind = existing_path.is_file() if existing_path == path else existing_path.is_dir()
+        if not is_expected_kind or not os.access(existing_path, os.R_OK | os.W_OK):
             repair = f"Set another file_path, or: install -d -m 0750 -o USER_OF_THE_SERVER {path.parent}"
             yield failure("audit", f"{declaration.location}: {path} cannot be written by this user", repair)
 
@@ -150,11 +150,11 @@ def find_file_system_type(path: Path, mounts: str) -> str:
     """
     depth, kind = 0, ""
     for line in mounts.splitlines():
-        before, _, after = line.partition(" - ")
-        fields = before.split()
-        if len(fields) < 5 or not after:
+        mount_text, _, file_system_text = line.partition(" - ")
+        fields = mount_text.split()
+        if len(fields) < 5 or not file_system_text:
             continue
         mount_point = Path(fields[4].replace("\\040", " "))
         if path.is_relative_to(mount_point) and len(mount_point.parts) >= depth:  # a later mount hides an earlier one
-            depth, kind = len(mount_point.parts), after.split()[0]
+            depth, kind = len(mount_point.parts), file_system_text.split()[0]
     return kind

@@ -35,18 +35,16 @@ def check_listeners(config: ServerConfig) -> Iterator[Finding]:
             continue
         for address in (listener.address, *(() if is_standalone else (listener.cluster_address,))):
             yield from _check_bind(address)
-        is_absent = (
-            listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
-        )  # created later
-        if not listener.tls_disable and not is_absent:
+        is_created_at_startup = listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
+        if not listener.tls_disable and not is_created_at_startup:
             yield from _check_certificate(listener, _parse_host(config.api_addr))
 
 
 def _check_bind(address: str) -> Iterator[Finding]:
     component, (host, port) = f"listener {address}", split_address(address)
     try:
-        for bound in bind_tcp(host, port):
-            bound.close()
+        for bound_socket in bind_tcp(host, port):
+            bound_socket.close()
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             repair = f"Nothing, if this server is running now. Else see who it is: ss -ltnp 'sport = :{port}'"
@@ -67,16 +65,16 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
         yield failure(component, str(error), "Put the right files there, readable by the user of the server.")
         return
     now, not_after = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
-    renew = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
+    repair = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
-        renew = "Start the server and unseal it: it requests a new one automatically."
+        repair = "Start the server and unseal it: it requests a new one automatically."
     if not_after <= now:
-        yield failure(component, f"its certificate expired on {not_after:%Y-%m-%d}, so that no client connects", renew)
+        yield failure(component, f"its certificate expired on {not_after:%Y-%m-%d}, so that no client connects", repair)
     elif certificate.not_valid_before_utc > now:
         text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
         yield failure(component, text, "Check the clock of this machine: timedatectl")
     elif not_after <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
-        yield warning(component, f"its certificate expires on {not_after:%Y-%m-%d}", renew)
+        yield warning(component, f"its certificate expires on {not_after:%Y-%m-%d}", repair)
     if public_host and not is_valid_for_host(certificate, public_host):
         text = f"its certificate does not name {public_host}, where api_addr sends clients"
         yield warning(component, text, "Issue a certificate for that name, or change api_addr.")
@@ -128,14 +126,14 @@ def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
 
     `cluster_addr` does not affect where the node listens, which is the API port plus one by default.
     """
-    first = next((listener for listener in config.listeners if listener.type == "tcp"), None)
-    if first is None or not _parse_host(config.cluster_addr):
+    first_listener = next((listener for listener in config.listeners if listener.type == "tcp"), None)
+    if first_listener is None or not _parse_host(config.cluster_addr):
         return
-    host, port = split_address(first.cluster_address)
+    host, port = split_address(first_listener.cluster_address)
     advertised_port = int(extract_dial_address(config.cluster_addr).rpartition(":")[2])
     api_ports = {listener.port for listener in config.listeners if listener.type == "tcp"}
-    if port == first.port and host == first.host:
-        text = f"the listener's cluster_address is its API address, {first.address}"
+    if port == first_listener.port and host == first_listener.host:
+        text = f"the listener's cluster_address is its API address, {first_listener.address}"
         yield failure("address", text, f"Remove cluster_address, or give it another port, such as {port + 1}.")
     elif advertised_port != port and advertised_port in api_ports:
         text = f"cluster_addr names port {advertised_port}, which is the API port; the cluster port is {port}"

@@ -43,7 +43,7 @@ class SelfInitializer:
             core.cluster.node_id, random_uuid(), is_non_voter=core.config.joins_as_non_voter
         )
         self._records: list[Operation] | None = None
-        self._reason = ""
+        self._waiting_reason = ""
         self._log_limiter = LogLimiter(time.monotonic)
         core.seal_manager.describe_self_init = self._build_status_fields
 
@@ -63,7 +63,10 @@ class SelfInitializer:
 
     def _build_status_fields(self) -> dict[str, Any]:
         report = msgspec.to_builtins(self._election.build_report(self._read_storage_state()))
-        return {REPORT_FIELD: report, "warnings": [f"Waiting to initialize: {self._reason}"] if self._reason else []}
+        return {
+            REPORT_FIELD: report,
+            "warnings": [f"Waiting to initialize: {self._waiting_reason}"] if self._waiting_reason else [],
+        }
 
     def _read_storage_state(self) -> NodeState:
         store = self._core.store
@@ -86,7 +89,7 @@ class SelfInitializer:
         return False
 
     async def _wait_to_retry(self, reason: str) -> None:
-        self._reason = reason
+        self._waiting_reason = reason
         self._log_limiter.log(_log.warning, "waiting to initialize", reason=reason)
         await asyncio.sleep(RETRY_INTERVAL_SECONDS)
 
@@ -111,7 +114,7 @@ class SelfInitializer:
             if self._key_store.is_initialized:
                 return
             check_stanzas(self._config, self._evaluator)
-            self._reason = "this node is running the initialize requests"
+            self._waiting_reason = "this node is running the initialize requests"
             _log.info("running the initialize requests", requests=len(self._config.initialize))
             self._records = await stage_records(core, self._config.initialize, self._evaluator)
         await self._key_store.run_exclusive(self._commit_records)

@@ -134,14 +134,14 @@ async def _configure_core(core: Core, requests: Sequence[InitialRequest], evalua
 
 
 async def _wait_for_audit_devices(manager: AuditManager) -> str:
-    """Wait until every device has all records, because the spool is deleted. Return which have not, or ""."""
+    """Wait until every device has all records, because the spool is deleted. Return the failures as text, or ""."""
     deadline = asyncio.get_running_loop().time() + AUDIT_TIMEOUT_SECONDS
-    end = manager.spool.end
+    spool_end = manager.spool.end
     while True:
         pending = dict.fromkeys(manager.table.all(), "")
         for delivery in manager.deliveries:
             pending[delivery.path] = delivery.last_error
-            if delivery.position >= end:
+            if delivery.position >= spool_end:
                 del pending[delivery.path]
         if not pending or asyncio.get_running_loop().time() >= deadline:
             return "; ".join(f"device {path}: {reason or 'no response'}" for path, reason in pending.items())

@@ -54,7 +54,7 @@ def check_stanzas(config: ServerConfig, evaluator: ValueEvaluator) -> None:
 
 
 async def require_stanzas_or_cluster(config: ServerConfig, evaluator: ValueEvaluator) -> None:
-    """Raise as `check_stanzas` does, unless there is a cluster to join. Its first password may be long gone."""
+    """Raise as `check_stanzas` does, unless there is a cluster to join. The stanzas' inputs may be gone by then."""
     try:
         check_stanzas(config, evaluator)
     except ConfigInvalid as error:

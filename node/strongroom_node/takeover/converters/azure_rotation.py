@@ -9,7 +9,7 @@ from strongroom_node.takeover.items import Item
 
 
 def apply_root_rotation(item: Item, fields: JSONFields, config: Config, now: float) -> Config:
-    """Add what root rotations have stored. Vault switches to a new secret a minute after it has created it."""
+    """Add the root rotation state to a configuration. Vault switches to a new secret a minute after creating it."""
     key_id = fields.text("client_secret_key_id")
     expires_at = fields.time("root_password_expiration_date")
     pending = RotatedSecret(

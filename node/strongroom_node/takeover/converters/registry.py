@@ -1,4 +1,4 @@
-"""The converters. A mount whose type has no line here is omitted. Names are relative to this package."""
+"""The converters. A mount whose type is not listed here is omitted. Names are relative to this package."""
 
 from importlib import import_module
 from typing import Any, Final
@@ -62,6 +62,6 @@ STEPS: Final = (
 
 
 def load_attribute(name: str) -> Any:
-    """Import and return what `module:attribute` names."""
+    """Import and return the object named by `module:attribute`."""
     module, _, attribute = name.partition(":")
     return getattr(import_module(f"{__package__}.{module}"), attribute)

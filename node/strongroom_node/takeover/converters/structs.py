@@ -29,7 +29,7 @@ def read_struct(fields: JSONFields, record_type: type[Struct], /, **values: Any)
 
 
 def is_true_or_absent(fields: JSONFields, name: str) -> bool:
-    """Read a switch for something that was always enabled before the switch existed."""
+    """Read a flag that defaults to true, because its feature was always enabled before the flag existed."""
     return fields.boolean(name) or not fields.has(name)
 
 

@@ -12,18 +12,18 @@ from strongroom_node.takeover.formats.protobuf import read_varint
 PLAIN_BYTES_MAX: Final = 64 << 20
 """A mount table of 1 MiB, the most that Raft stores by default, expands to about 6 MiB."""
 
-_GZIP: Final = b"G\x1f\x8b"
-_SNAPPY: Final = b"S\xff\x06\x00\x00sNaPpY"
+_GZIP_MAGIC: Final = b"G\x1f\x8b"
+_SNAPPY_MAGIC: Final = b"S\xff\x06\x00\x00sNaPpY"
 _BLOCK_BYTES_MAX: Final = 65_536
 _CHECKSUM_BYTES: Final = 4
-_INVALID: Final = "a record cannot be decompressed"
+_INVALID_MESSAGE: Final = "a record cannot be decompressed"
 
 
 def decompress(value: bytes) -> bytes:
     """Return a record's content, which is the record itself if it is not compressed. Raises FormatInvalid."""
-    if value.startswith(_GZIP):
+    if value.startswith(_GZIP_MAGIC):
         return _decompress_gzip(value[1:])
-    if value.startswith(_SNAPPY):
+    if value.startswith(_SNAPPY_MAGIC):
         return _decompress_snappy(value[1:])
     return value
 
@@ -33,9 +33,9 @@ def _decompress_gzip(data: bytes) -> bytes:
     try:
         plain = decompressor.decompress(data, PLAIN_BYTES_MAX)
     except zlib.error:
-        raise FormatInvalid(_INVALID) from None
+        raise FormatInvalid(_INVALID_MESSAGE) from None
     if not decompressor.eof or decompressor.unused_data:
-        raise FormatInvalid(_INVALID)
+        raise FormatInvalid(_INVALID_MESSAGE)
     return plain
 
 
@@ -48,7 +48,7 @@ def _decompress_snappy(data: bytes) -> bytes:
         start = offset + 4
         offset = start + int.from_bytes(data[offset + 1 : start], "little")
         if offset > len(data) or 1 < chunk_type < 0x80 or len(plain) > PLAIN_BYTES_MAX:
-            raise FormatInvalid(_INVALID)
+            raise FormatInvalid(_INVALID_MESSAGE)
         if chunk_type <= 1:
             content = data[start + _CHECKSUM_BYTES : offset]
             plain += content if chunk_type else _decompress_snappy_block(content)
@@ -74,9 +74,9 @@ def _decompress_snappy_block(block: bytes) -> bytearray:
             length = (tag >> 2 & 7) + 4
             operand |= tag >> 5 << 8
         if not 0 < operand <= len(plain):
-            raise FormatInvalid(_INVALID)
+            raise FormatInvalid(_INVALID_MESSAGE)
         start = len(plain) - operand
         plain += (plain[start : start + length] * -(-length // operand))[:length]  # a copy may overlap its own output
     if offset != len(block) or len(plain) != size:
-        raise FormatInvalid(_INVALID)
+        raise FormatInvalid(_INVALID_MESSAGE)
     return plain

@@ -7,7 +7,7 @@ from strongroom_node.takeover.errors import FormatInvalid
 
 WireValue = protobuf.WireValue
 
-_INVALID: Final = "a record is not valid protobuf"
+_INVALID_MESSAGE: Final = "a record is not valid protobuf"
 
 
 def read_varint(data: bytes, offset: int) -> tuple[int, int]:
@@ -15,7 +15,7 @@ def read_varint(data: bytes, offset: int) -> tuple[int, int]:
     try:
         return protobuf.read_varint(data, offset)
     except protobuf.ProtobufInvalid:
-        raise FormatInvalid(_INVALID) from None
+        raise FormatInvalid(_INVALID_MESSAGE) from None
 
 
 def decode_message(data: bytes) -> dict[int, list[WireValue]]:
@@ -23,4 +23,4 @@ def decode_message(data: bytes) -> dict[int, list[WireValue]]:
     try:
         return protobuf.decode_message(data)
     except protobuf.ProtobufInvalid:
-        raise FormatInvalid(_INVALID) from None
+        raise FormatInvalid(_INVALID_MESSAGE) from None

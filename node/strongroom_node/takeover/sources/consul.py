@@ -1,6 +1,6 @@
 """The `consul` storage: keys below a path, whose values are the records.
 
-Consul has no pagination. A listing that is too large is therefore divided: first by directory, and then by the next
+Consul has no pagination. A listing that is too large is therefore split: first by directory, and then by the next
 byte of the key. Values are read in transactions.
 """
 
@@ -21,17 +21,17 @@ T = TypeVar("T")
 LISTING_BYTES_MAX: Final = 8 << 20
 """About 60,000 keys."""
 
-_TRANSACTION_KEYS: Final = 64
+_TRANSACTION_KEYS_MAX: Final = 64
 """Consul's limit before version 1.14."""
 
 _TRANSACTION_BYTES_MAX: Final = 16 << 20
 """A larger response is requested again in halves. By default, a value has at most 512 KiB."""
 
 _PREFIX_BYTES_MAX: Final = 512
-"""Vault's keys differ long before this length, and the division must end whatever the server responds."""
+"""Vault's keys differ long before this length, and the splitting must terminate regardless of the responses."""
 
 _REQUEST_TIMEOUT_SECONDS: Final = 300.0
-_INVALID: Final = "the old storage: the response is not a valid Consul response"
+_INVALID_RESPONSE: Final = "the old storage: the response is not a valid Consul response"
 
 
 class _Entry(msgspec.Struct, rename="pascal"):
@@ -63,8 +63,8 @@ def read_consul(
         for prefix in (core, root):
             for page in client.iter_pages(prefix.encode()):
                 keys = page if prefix == core else [key for key in page if not key.startswith(core)]
-                for start in range(0, len(keys), _TRANSACTION_KEYS):
-                    for entry in client.fetch_entries(keys[start : start + _TRANSACTION_KEYS]):
+                for start in range(0, len(keys), _TRANSACTION_KEYS_MAX):
+                    for entry in client.fetch_entries(keys[start : start + _TRANSACTION_KEYS_MAX]):
                         yield entry.key.removeprefix(root).encode(), entry.value or b""
         if client.fetch_index(root) > index:  # it falls when Consul drops tombstones
             raise TakeoverFailed("the old storage changed while it was read: stop every old server first")
@@ -87,7 +87,7 @@ class _ConsulClient:
         response = self._list(prefix.encode(), "/")
         index = "0" if response is None else response.headers.get("x-consul-index", "")
         if not index.isdecimal():
-            raise TakeoverFailed(_INVALID)
+            raise TakeoverFailed(_INVALID_RESPONSE)
         return int(index)
 
     def iter_pages(self, prefix: bytes) -> Iterator[list[str]]:
@@ -123,7 +123,7 @@ class _ConsulClient:
             return
         entries = [result.entry for result in _decode(response, _Transaction).results]
         if [entry.key for entry in entries] != list(keys):
-            raise TakeoverFailed(_INVALID)
+            raise TakeoverFailed(_INVALID_RESPONSE)
         yield from entries
 
     def close(self) -> None:
@@ -142,7 +142,7 @@ class _ConsulClient:
             raise
         keys = [] if response is None else _decode(response, list[str])
         if not all(key.encode().startswith(prefix) for key in keys):
-            raise TakeoverFailed(_INVALID)
+            raise TakeoverFailed(_INVALID_RESPONSE)
         return keys
 
     def _find_exact_key(self, key: bytes) -> list[str]:
@@ -175,4 +175,4 @@ def _decode(response: WebResponse, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(response.body, type=kind)
     except (ValueError, RecursionError):
-        raise TakeoverFailed(_INVALID) from None
+        raise TakeoverFailed(_INVALID_RESPONSE) from None

@@ -24,10 +24,10 @@ _VARINT_BYTES_MAX: Final = 10
 _KEY_TAG: Final = b"\x0a"
 _VALUE_TAG: Final = b"\x12"
 _INVALID_STATE: Final = "its state is not in the format of Vault or OpenBao"
-_META: Final = "meta.json"
-_STATE: Final = "state.bin"
-_CHECKSUMS: Final = "SHA256SUMS"
-_SEALED_CHECKSUMS: Final = "SHA256SUMS.sealed"
+_META_FILE: Final = "meta.json"
+_STATE_FILE: Final = "state.bin"
+_CHECKSUMS_FILE: Final = "SHA256SUMS"
+_SEALED_CHECKSUMS_FILE: Final = "SHA256SUMS.sealed"
 
 
 class _LimitedStream:
@@ -35,12 +35,12 @@ class _LimitedStream:
 
     def __init__(self, file: gzip.GzipFile) -> None:
         self._file = file
-        self.allowance = _OVERHEAD_BYTES_MAX
+        self.remaining_bytes = _OVERHEAD_BYTES_MAX
 
     def read(self, size: int) -> bytes:
         data = self._file.read(size)
-        self.allowance -= len(data)
-        if self.allowance < 0:
+        self.remaining_bytes -= len(data)
+        if self.remaining_bytes < 0:
             raise FormatInvalid("it has data outside its files")
         return data
 
@@ -61,12 +61,12 @@ class SnapshotReader:
                 stream = _LimitedStream(plain)
                 with tarfile.open(fileobj=cast("IO[bytes]", stream), mode="r|", bufsize=_BUFFER_BYTES) as archive:
                     for member in archive:
-                        stream.allowance += max(member.size, 0)
+                        stream.remaining_bytes += max(member.size, 0)
                         yield from self._read_member(archive, member)
                 while stream.read(_BUFFER_BYTES):  # gzip verifies its own checksum at the end
                     pass
-            self._require_checksums(self._files.get(_CHECKSUMS, b""))
-            self.index = JSONFields.decode(self._files[_META]).integer("Index")
+            self._require_checksums(self._files.get(_CHECKSUMS_FILE, b""))
+            self.index = JSONFields.decode(self._files[_META_FILE]).integer("Index")
         except FormatInvalid as error:
             raise TakeoverFailed(f"the snapshot is damaged: {error}") from error
         except (
@@ -86,21 +86,23 @@ class SnapshotReader:
         Each record is authenticated by itself, but only this shows that none was removed or replaced by an older one.
         """
         try:
-            self._require_checksums(unwrap(self._files[_SEALED_CHECKSUMS]))
+            self._require_checksums(unwrap(self._files[_SEALED_CHECKSUMS_FILE]))
         except FormatInvalid as error:
             raise TakeoverFailed("the snapshot was modified: its sealed checksums are invalid") from error
 
     def _read_member(self, archive: tarfile.TarFile, member: tarfile.TarInfo) -> Iterator[tuple[bytes, bytes]]:
-        is_expected = member.name in {_META, _STATE, _CHECKSUMS, _SEALED_CHECKSUMS} - self._digests.keys()
+        is_expected = (
+            member.name in {_META_FILE, _STATE_FILE, _CHECKSUMS_FILE, _SEALED_CHECKSUMS_FILE} - self._digests.keys()
+        )
         content = (
             archive.extractfile(member)
             if is_expected and member.type == tarfile.REGTYPE and not member.issparse()
             else None
         )
-        if content is None or (member.name != _STATE and member.size > _SMALL_FILE_BYTES_MAX):
+        if content is None or (member.name != _STATE_FILE and member.size > _SMALL_FILE_BYTES_MAX):
             raise FormatInvalid("it has an unexpected file")
         digest = hashlib.sha256()
-        if member.name == _STATE:
+        if member.name == _STATE_FILE:
             yield from _parse_state(content, digest.update)
         else:
             self._files[member.name] = content.read()
@@ -111,7 +113,9 @@ class SnapshotReader:
         """Compare a list of checksums, whose lines may have any order, with the content."""
         if len(self._digests) != 4:
             raise FormatInvalid("a file is missing")
-        if sorted(text.splitlines()) != sorted(f"{self._digests[name]}  {name}".encode() for name in (_META, _STATE)):
+        if sorted(text.splitlines()) != sorted(
+            f"{self._digests[name]}  {name}".encode() for name in (_META_FILE, _STATE_FILE)
+        ):
             raise FormatInvalid("its checksums do not match")
 
 

@@ -66,7 +66,7 @@ def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], r
 
     try:
         query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-        query("SET LOCAL idle_in_transaction_session_timeout = 0")  # the key holders may take their time
+        query("SET LOCAL idle_in_transaction_session_timeout = 0")  # entering key shares can take long
         query("SET LOCAL search_path TO DEFAULT")  # find the table as the old server did
         table = settings.get("table")
         if not table:
@@ -93,16 +93,16 @@ def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner
     connection = runner.run(mysql.connect(build_address(settings)))
     try:
         runner.run(connection.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
-        runner.run(connection.execute("SET SESSION wait_timeout = 28800"))  # the key holders may take their time
+        runner.run(connection.execute("SET SESSION wait_timeout = 28800"))  # entering key shares can take long
         runner.run(connection.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"))
-        after = b""
+        last_key = b""
         while True:
-            page = f"WHERE vault_key > X'{after.hex()}' ORDER BY vault_key LIMIT {_PAGE_ROWS}"
-            select = f"SELECT vault_key, vault_value FROM {table} {page}"  # noqa: S608 -- quoted
+            page_clause = f"WHERE vault_key > X'{last_key.hex()}' ORDER BY vault_key LIMIT {_PAGE_ROWS}"
+            select = f"SELECT vault_key, vault_value FROM {table} {page_clause}"  # noqa: S608 -- quoted
             if not (rows := runner.run(connection.query(select, seconds=_QUERY_TIMEOUT_SECONDS))):
                 return
             yield from ((key, value or b"") for key, value in rows)
-            after = rows[-1][0]
+            last_key = rows[-1][0]
     finally:
         connection.terminate()
 

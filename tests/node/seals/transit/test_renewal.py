@@ -4,7 +4,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from strongroom_node.seals.transit.client import TransitRequestRejected, TransitResponse
-from strongroom_node.seals.transit.renewal import RETRY_SECONDS, TransitTokenRenewer, compute_renewal_delay
+from strongroom_node.seals.transit.renewal import RETRY_INTERVAL_SECONDS, TransitTokenRenewer, compute_renewal_delay
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 
@@ -51,7 +51,7 @@ async def run_renewer(*responses):
 async def test_outage_and_recovery_are_each_logged_once():
     unavailable = SealUnavailable("connection refused")
     sleeps, logs = await run_renewer(RENEWED, unavailable, unavailable, unavailable, RENEWED, ENDLESS)
-    assert sleeps == [20.0, RETRY_SECONDS, RETRY_SECONDS, RETRY_SECONDS, 20.0]
+    assert sleeps == [20.0, RETRY_INTERVAL_SECONDS, RETRY_INTERVAL_SECONDS, RETRY_INTERVAL_SECONDS, 20.0]
     assert logs == [
         ("warning", "seal token renewal failed; retrying"),
         ("info", "seal token renewed"),

@@ -20,9 +20,9 @@ from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_SHARED: Final = "secret_id/"
-_LOCAL: Final = "secret_id_local/"
-_ACCESSORS: Final = {_SHARED: "accessor/", _LOCAL: "accessor_local/"}
+_SHARED_PREFIX: Final = "secret_id/"
+_LOCAL_PREFIX: Final = "secret_id_local/"
+_ACCESSOR_PREFIXES: Final = {_SHARED_PREFIX: "accessor/", _LOCAL_PREFIX: "accessor_local/"}
 
 
 def convert(mount: SourceMount) -> None:
@@ -36,7 +36,7 @@ def convert(mount: SourceMount) -> None:
             fields = item.read_json(record)
             name = record.name if fields.boolean("lower_case_role_name") else spellings.get(record.name, record.name)
             digest = hmac.digest(fields.text("hmac_key").encode(), name.encode(), "sha256").hex()
-            prefixes = [f"{prefix}{digest}/" for prefix in _ACCESSORS]
+            prefixes = [f"{prefix}{digest}/" for prefix in _ACCESSOR_PREFIXES]
             role = _read_role(fields)
             with omit_on_error("its name is not valid here, or another role has the same role_id"):
                 ROLES.put(item.tx, validate_name(record.name), None, role)
@@ -47,13 +47,13 @@ def convert(mount: SourceMount) -> None:
         else:
             has_unknown_owners = True
     if has_unknown_owners:
-        mount.omit("role/", "these secret IDs may belong to a role that is unreadable", *_ACCESSORS)
-    # The remaining secret IDs belong to deleted roles, and the rest are indexes.
-    mount.discard(*_ACCESSORS, *_ACCESSORS.values(), "role_id/", "salt")
+        mount.omit("role/", "these secret IDs may belong to a role that is unreadable", *_ACCESSOR_PREFIXES)
+    # The remaining secret IDs belong to deleted roles. The other records are indexes and the salt.
+    mount.discard(*_ACCESSOR_PREFIXES, *_ACCESSOR_PREFIXES.values(), "role_id/", "salt")
 
 
 def _read_name_spellings(mount: SourceMount) -> dict[str, str]:
-    """Return the role names with capitals, by their lower case. Before Vault 0.9, a name was hashed as it was typed."""
+    """Return the mixed-case role names, keyed by their lowercase form. Vault before 0.9 hashed a name as typed."""
     spellings = {}
     for record in mount.scan("role_id/"):
         with mount.item(f"role_id/{record.name}") as item:
@@ -65,20 +65,20 @@ def _read_name_spellings(mount: SourceMount) -> dict[str, str]:
 
 
 def _read_role(fields: JSONFields) -> Role:
-    prefix = fields.text("secret_id_prefix") or _SHARED
+    prefix = fields.text("secret_id_prefix") or _SHARED_PREFIX
     hash_key = fields.text("hmac_key").encode()
-    if prefix not in _ACCESSORS or not hash_key:
+    if prefix not in _ACCESSOR_PREFIXES or not hash_key:
         raise Omitted("its secret IDs are stored in an unknown way")
-    oldest_cidrs = tuple(filter(None, fields.text("bound_cidr_list").split(",")))
+    legacy_cidrs = tuple(filter(None, fields.text("bound_cidr_list").split(",")))
     cidrs = fields.texts("secret_id_bound_cidrs")
-    cidrs = fields.texts("bound_cidr_list_list") or oldest_cidrs or cidrs  # as in Vault, the legacy fields win
+    cidrs = fields.texts("bound_cidr_list_list") or legacy_cidrs or cidrs  # as in Vault, the legacy fields win
     role = Role(
         role_id=fields.text("role_id"),
         secret_id_prefix=generate_secret_id_prefix(),
         hash_key=hash_key,
         uses_hmac=True,
         bind_secret_id=fields.boolean("bind_secret_id"),
-        local_secret_ids=prefix == _LOCAL,
+        local_secret_ids=prefix == _LOCAL_PREFIX,
         secret_id_bound_cidrs=parse_blocks(cidrs),
         secret_id_num_uses=fields.integer("secret_id_num_uses"),
         secret_id_ttl=fields.seconds("secret_id_ttl"),
@@ -89,13 +89,13 @@ def _read_role(fields: JSONFields) -> Role:
 
 
 def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: str, salt: bytes) -> None:
-    prefix = _LOCAL if role.local_secret_ids else _SHARED
+    prefix = _LOCAL_PREFIX if role.local_secret_ids else _SHARED_PREFIX
     for record in mount.scan(f"{prefix}{name_digest}/"):
         with mount.item(f"role/{name}/secret-id", "secret_ids") as item:
             fields = item.read_json(record)
             accessor = fields.text("secret_id_accessor")
             # Vault destroys the accessor's entry first, and rejects a secret ID without one.
-            if mount.get(_ACCESSORS[prefix] + hashlib.sha256(salt + accessor.encode()).hexdigest()) is None:
+            if mount.get(_ACCESSOR_PREFIXES[prefix] + hashlib.sha256(salt + accessor.encode()).hexdigest()) is None:
                 raise Obsolete
             if 0 < fields.time("expiration_time") <= mount.conversion.now:
                 raise Obsolete
@@ -109,7 +109,7 @@ def _read_secret_id(fields: JSONFields, accessor: str) -> SecretID:
     metadata = fields.text_map("metadata")
     if sum(len(name) + len(value) for name, value in metadata.items()) > METADATA_CHARACTERS_MAX:
         raise Omitted(f"its metadata has more than {METADATA_CHARACTERS_MAX} characters")
-    # Of two counts, Vault applies the lower one.
+    # If both the current and the legacy field are set, Vault applies the lower count.
     counts = [count for count in (fields.integer("secret_id_num_uses"), fields.integer("SecretIDNumUses")) if count]
     if min(counts, default=0) < 0:
         raise Omitted("its number of uses is negative")
@@ -127,7 +127,7 @@ def _read_secret_id(fields: JSONFields, accessor: str) -> SecretID:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return no data: a renewal finds the role through the token's metadata, which has the same name."""
+    """Return no data: a renewal finds the role through the role name in the token's metadata."""
     login.internal.ignore("role_name")
     return {}
 

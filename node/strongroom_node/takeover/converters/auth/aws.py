@@ -172,7 +172,7 @@ def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[
 
 
 def _read_login_value(login: SourceLogin, name: str) -> str:
-    """Return a fact about a login. Before Vault 1.5, most were only in the token's metadata."""
+    """Return a field of a login's internal data. Before Vault 1.5, most were only in the token's metadata."""
     return login.internal.text(name) or login.metadata.get(name, "")
 
 

@@ -60,7 +60,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
 
 
 def _read_crl(_item: Item, fields: JSONFields) -> StoredCRL:
-    """Return a CRL without an issuer, which Vault does not store. As there, it applies to every CA."""
+    """Return a CRL without an issuer, which Vault does not store. As in Vault, it applies to every CA."""
     distribution_point = fields.object("cdp")
     return StoredCRL(
         issuer=b"",

@@ -31,7 +31,7 @@ _TRUE_IF_ABSENT: Final = {
     "case_sensitive_names": "CaseSensitiveNames",
     "use_pre111_group_cn_behavior": "use_pre111_group_cn_behavior",
 }
-"""A configuration from before these settings existed keeps the behavior of that time."""
+"""A configuration from before these settings existed keeps the old behavior."""
 
 
 def convert(mount: SourceMount) -> None:

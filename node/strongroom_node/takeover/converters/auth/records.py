@@ -40,7 +40,7 @@ def convert_records(
 ) -> None:
     """Convert the records below a storage prefix. `path` is their API prefix, and `kind` their plural in the report.
 
-    Records are essential if logins would be allowed more without one of them. That includes policy mappings, because a
+    Records are essential if omitting one could give a login more access. That includes policy mappings, because a
     policy can deny.
     """
     for record in mount.scan(prefix):
@@ -64,7 +64,7 @@ def read_request(
     """Build the request that would write a record, so that the API's validation applies to it. Raises Omitted.
 
     `names` are stored under their API names, `stored_as` has the stored names of other fields, and `values` are already
-    read. An empty text or list is left out, and so gets the API's default. False and 0 are passed on.
+    read. An empty string or list is left out, and so gets the API's default. False and 0 are passed on.
     """
     path = next(path for path in paths if path.pattern == pattern)
     for name, stored_name in ({name: name for name in names} | dict(stored_as or {})).items():

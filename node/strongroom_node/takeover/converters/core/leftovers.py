@@ -1,4 +1,4 @@
-"""The records that no converter takes: the state of the old nodes is obsolete, and everything else is omitted."""
+"""The records that no converter claims: the state of the old nodes is obsolete, and everything else is omitted."""
 
 from typing import Final
 
@@ -6,7 +6,7 @@ from strongroom_node.takeover.context import Conversion, SourceNamespace
 from strongroom_node.takeover.items import Section
 from strongroom_node.takeover.records import Outcome
 
-_OUTSIDE_KEYRING: Final = (
+_NON_BARRIER_KEYS: Final = (
     "core/cluster/local/name",
     "core/initialize-lock",
     "core/keyring",
@@ -15,8 +15,8 @@ _OUTSIDE_KEYRING: Final = (
     "core/recovery-key",
     "core/seal-config",
 )
-_OUTSIDE_KEYRING_PREFIXES: Final = ("core/hsm/", "raftchunking/")
-_NODE_STATE: Final = (
+_NON_BARRIER_PREFIXES: Final = ("core/hsm/", "raftchunking/")
+_NODE_STATE_KEYS: Final = (
     "core/canary-keyring",
     "core/cluster/feature-flags",
     "core/index-header-hmac-key",
@@ -35,34 +35,34 @@ _NODE_STATE: Final = (
     "sys/counters/",
     "sys/pki-certificate-counts/",
 )
-_UNSUPPORTED: Final = (
+_UNSUPPORTED_TABLES: Final = (
     ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "plugins do not run in containers"),
     ("workflows/", "sys/workflows/manage/", "workflows are not supported"),
 )
 """The source's prefix, the API's prefix and the reason, for the tables of features that this server lacks."""
-_UNKNOWN: Final = "the record is not known"
+_UNKNOWN_RECORD_REASON: Final = "the record is not known"
 
 
 def discard_node_state(namespace: SourceNamespace) -> None:
     """Mark the old keys, the state of the old nodes, and the data of mounts that no longer exist as obsolete."""
     if namespace.namespace.is_root:
-        records = [namespace.get(key) for key in _OUTSIDE_KEYRING]
-        records += [record for prefix in _OUTSIDE_KEYRING_PREFIXES for record in namespace.scan(prefix)]
+        records = [namespace.get(key) for key in _NON_BARRIER_KEYS]
+        records += [record for prefix in _NON_BARRIER_PREFIXES for record in namespace.scan(prefix)]
         for record in filter(None, records):
             namespace.store.settle(record.number, Outcome.OBSOLETE)
     if any(namespace.store.has_records(f"{namespace.prefix}sys/counters/activity/{log}/") for log in ("log", "local")):
         namespace.report_change("sys/internal/counters/activity", "client counts are not carried")
-    namespace.discard(*_NODE_STATE)
-    mounted = {mount.entry.storage_prefix for mount in namespace.mounts.values()}
+    namespace.discard(*_NODE_STATE_KEYS)
+    mount_prefixes = {mount.entry.storage_prefix for mount in namespace.mounts.values()}
     for directory in ("logical/", "auth/"):
         for record in namespace.scan(directory):
-            if f"{directory}{record.name.partition('/')[0]}/" not in mounted:
+            if f"{directory}{record.name.partition('/')[0]}/" not in mount_prefixes:
                 namespace.discard(record)
 
 
 def omit_unsupported_tables(namespace: SourceNamespace) -> None:
     """Omit each record of a feature that this server lacks, by its API path."""
-    for prefix, path, reason in _UNSUPPORTED:
+    for prefix, path, reason in _UNSUPPORTED_TABLES:
         for record in namespace.scan(prefix):
             namespace.omit(path + record.name, reason, record)
 
@@ -75,4 +75,4 @@ def omit_unknown_records(conversion: Conversion) -> None:
         if Outcome.PENDING not in conversion.store.outcomes:
             return
         for record in section.scan():
-            section.omit(record.name, _UNKNOWN, record)
+            section.omit(record.name, _UNKNOWN_RECORD_REASON, record)

@@ -21,7 +21,7 @@ def convert_lockouts(namespace: SourceNamespace) -> None:
             failed_at = msgspec.json.decode(decompress(item.read(record)), type=int)
             if mount is None or mount.omission:
                 raise Obsolete
-            until = failed_at + resolve_rule(conversion.config.user_lockout, mount.entry).duration
-            if until <= conversion.now:
+            locked_until = failed_at + resolve_rule(conversion.config.user_lockout, mount.entry).duration
+            if locked_until <= conversion.now:
                 raise Obsolete
-            lockouts.put(item.tx, CarriedLockout(namespace.namespace.id, accessor, alias, until))
+            lockouts.put(item.tx, CarriedLockout(namespace.namespace.id, accessor, alias, locked_until))

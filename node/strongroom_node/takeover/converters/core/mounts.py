@@ -33,7 +33,7 @@ TOKEN_TYPES: Final = ("default", "service", "batch", "default-service", "default
 _TABLES: Final = {"core/mounts": False, "core/local-mounts": False, "core/auth": True, "core/local-auth": True}
 """Whether each table lists auth methods. Vault stores a table as one record, and OpenBao one record for each mount."""
 
-_BUILT_IN: Final = {"sys/": "system", "identity/": "identity", "cubbyhole/": "cubbyhole", "auth/token/": "token"}
+_BUILTIN_MOUNTS: Final = {"sys/": "system", "identity/": "identity", "cubbyhole/": "cubbyhole", "auth/token/": "token"}
 _UNSUPPORTED_GRANTS: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
 """Settings that only permit a feature that this server lacks."""
 
@@ -46,10 +46,12 @@ def convert_mount_tables(namespace: SourceNamespace) -> None:
                 _convert_entry(namespace, fields, is_auth=is_auth)
             except Omitted as error:
                 raise TakeoverFailed(f"the mount table {escape_path(record.key)} is damaged: {error}") from error
-    missing = [mount for mount in build_default_mounts(namespace.conversion.now) if mount.path not in namespace.mounts]
-    for entry in missing:
+    missing_mounts = [
+        mount for mount in build_default_mounts(namespace.conversion.now) if mount.path not in namespace.mounts
+    ]
+    for entry in missing_mounts:
         namespace.conversion.run(namespace.components.mounts.add(entry))
-        _register(SourceMount(namespace, entry, ""))
+        _register_mount(SourceMount(namespace, entry, ""))
 
 
 def _iter_entries(namespace: SourceNamespace, key: str) -> Iterator[tuple[Record, JSONFields]]:
@@ -70,13 +72,13 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
     mount = SourceMount(namespace, entry, fields.text("backend_aware_uuid"))
     if entry.path in namespace.mounts or not entry.uuid or "/" in entry.uuid:
         raise Omitted("two mounts have the same path, or one has no valid UUID")
-    if entry.path in _BUILT_IN:
-        # A built-in mount cannot be omitted, so its unknown settings are an omission of their own.
+    if entry.path in _BUILTIN_MOUNTS:
+        # A built-in mount cannot be omitted, so its unknown settings are reported as a separate omission.
         with namespace.item(f"sys/mounts/{entry.path}tune") as item:
             _report_unsupported_grants(item, item.track(fields))
         namespace.conversion.run(namespace.components.mounts.add(entry))
         namespace.report.items["mounts"] += 1
-        _register(mount)
+        _register_mount(mount)
         return
     with namespace.item(entry.path, "mounts") as item:
         _report_unsupported_grants(item, item.track(fields))
@@ -86,7 +88,7 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
     if item.outcome is Outcome.OMITTED:
         _omit_mount(mount, namespace.report.omitted[escape_path(mount.path)])
     if item.outcome is not Outcome.OBSOLETE:
-        _register(mount)
+        _register_mount(mount)
 
 
 def _select_plugin(namespace: SourceNamespace, entry: Mount, fields: JSONFields) -> Mount:
@@ -110,7 +112,7 @@ def _select_plugin(namespace: SourceNamespace, entry: Mount, fields: JSONFields)
     )
 
 
-def _register(mount: SourceMount) -> None:
+def _register_mount(mount: SourceMount) -> None:
     entry = mount.entry
     mount.namespace.mounts[entry.path] = mount
     mount.namespace.mounts_by_accessor[entry.accessor] = mount
@@ -133,7 +135,7 @@ def _read_entry(fields: JSONFields, *, is_auth: bool, now: float) -> Mount:
     return Mount(
         uuid=fields.text("uuid"),
         path=path,
-        type=LEGACY_TYPES[source_type] if is_legacy else _BUILT_IN.get(path, source_type),
+        type=LEGACY_TYPES[source_type] if is_legacy else _BUILTIN_MOUNTS.get(path, source_type),
         legacy_type=source_type if is_legacy else "",
         accessor=fields.text("accessor"),
         is_auth=is_auth,
@@ -187,7 +189,7 @@ def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
         raise Omitted("its external plugin is not in the catalog")
     if not entry.is_external and entry.type not in (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES):
         raise Omitted(f"the type {entry.type} is not supported")
-    fields.ignore("mount_state")  # Vault leaves it at "unmounting" for good when it moves an auth method
+    fields.ignore("mount_state")  # Vault leaves it at "unmounting" permanently when it moves an auth method
     if fields.boolean("tainted"):
         raise Omitted("it was being disabled or moved")
     with omit_on_error("its path or its options are not valid here"):
@@ -208,7 +210,7 @@ def convert_mounts(namespace: SourceNamespace) -> None:
         except Exception as error:
             if not is_item_error(error):
                 raise
-            if mount.entry.path in _BUILT_IN:
+            if mount.entry.path in _BUILTIN_MOUNTS:
                 raise TakeoverFailed(f"{mount.path} cannot be converted: {describe_item_error(error)}") from error
             namespace.report.roll_back(mark)
             namespace.report.items["mounts"] -= 1

@@ -10,7 +10,7 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.keyring import KEYRING_KEY
 from strongroom_node.takeover.records import Outcome, SourceStore
 
-_TABLE = "core/namespaces/"
+_TABLE_PREFIX = "core/namespaces/"
 
 
 def convert_namespaces(conversion: Conversion) -> None:
@@ -22,8 +22,8 @@ def _convert_subtree(parent: SourceNamespace, ancestors: tuple[str, ...]) -> Non
     conversion = parent.conversion
     conversion.namespaces[parent.namespace.id] = parent
     conversion.run(parent.components.tokens.ensure_keys())
-    for record in parent.scan(_TABLE):
-        with parent.item(_TABLE + record.name, "namespaces") as item:
+    for record in parent.scan(_TABLE_PREFIX):
+        with parent.item(_TABLE_PREFIX + record.name, "namespaces") as item:
             fields = item.read_json(record)
             item.path = fields.text("path").removeprefix(parent.path) or item.path
             child = _convert_record(parent, fields, record.name, ancestors)
@@ -70,5 +70,5 @@ def _omit_subtree(store: SourceStore, uuid: str) -> None:
     while pending:
         for record in store.scan(f"namespaces/{pending.pop()}/"):
             store.settle(record.number, Outcome.OMITTED)
-            if record.name.startswith(_TABLE):
-                pending.append(record.name.removeprefix(_TABLE))
+            if record.name.startswith(_TABLE_PREFIX):
+                pending.append(record.name.removeprefix(_TABLE_PREFIX))

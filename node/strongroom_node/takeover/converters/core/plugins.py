@@ -33,8 +33,8 @@ from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_CATALOG: Final = "core/plugin-catalog/"
-_PINS: Final = "pinned/"
+_CATALOG_PREFIX: Final = "core/plugin-catalog/"
+_PINS_PREFIX: Final = "pinned/"
 _FILE_NAMES: Final = {"auth": "vault-plugin-auth-{}", "secret": "vault-plugin-secrets-{}", "database": "{}"}
 """The file that replaces a plugin that is built into the source, but not into this server."""
 
@@ -43,11 +43,11 @@ def convert_catalog(namespace: SourceNamespace) -> None:
     """Convert the registered plugins, and then their pins."""
     if not namespace.namespace.is_root:
         return
-    for record in namespace.scan(_CATALOG):
-        if not record.name.startswith(_PINS):
+    for record in namespace.scan(_CATALOG_PREFIX):
+        if not record.name.startswith(_PINS_PREFIX):
             with namespace.item(f"sys/plugins/catalog/{record.name}", "plugins") as item:
                 _convert_executable(namespace.conversion, item, item.read_json(record))
-    for record in namespace.scan(_CATALOG + _PINS):
+    for record in namespace.scan(_CATALOG_PREFIX + _PINS_PREFIX):
         with namespace.item(f"sys/plugins/pins/{record.name}") as item:
             _convert_pin(namespace.conversion, item, item.read_json(record))
 
@@ -82,17 +82,17 @@ def _convert_executable(conversion: Conversion, item: Item, fields: JSONFields) 
         item.report_change(f"it cannot run until plugin_directory has {requirement}")
 
 
-def _add_version(version: str, executable: Executable, before: Registration) -> Registration:
-    return replace(before, versions={**before.versions, version: executable})
+def _add_version(version: str, executable: Executable, registration: Registration) -> Registration:
+    return replace(registration, versions={**registration.versions, version: executable})
 
 
 def _convert_pin(conversion: Conversion, item: Item, fields: JSONFields) -> None:
     kind, name, version = _read_identity(fields)
 
-    def pin(before: Registration) -> Registration:
-        if version not in before.versions:
+    def pin(registration: Registration) -> Registration:
+        if version not in registration.versions:
             raise Omitted("its version is not in the catalog")
-        return replace(before, pinned_version=version)
+        return replace(registration, pinned_version=version)
 
     _get_catalog(conversion).update_in(item.tx, kind, name, pin)
 
@@ -116,8 +116,8 @@ def adopt_plugin(
 ) -> str | None:
     """Return the version of the external plugin that a mount or connection runs from now on, or None.
 
-    This registers the replacement of a missing built-in plugin, and opens the plugin to the namespace that already uses
-    it. Call it outside of an item.
+    This registers the replacement of a missing built-in plugin, and allows the plugin in the namespace that already
+    uses it. Call this function outside of an item.
     """
     conversion = namespace.conversion
     catalog = _get_catalog(conversion)
@@ -130,7 +130,7 @@ def adopt_plugin(
         conversion.report.add_change(path, reason)
 
     root = next(iter(conversion.namespaces.values()))
-    if root.get(f"{_CATALOG}{_PINS}{kind}/{name}") is not None and not registration.pinned_version:
+    if root.get(f"{_CATALOG_PREFIX}{_PINS_PREFIX}{kind}/{name}") is not None and not registration.pinned_version:
         return None  # it ran the pinned version, which is omitted
     if (registration.pinned_version or version) not in registration.versions:
         command = _FILE_NAMES[kind].format(name)
@@ -141,9 +141,10 @@ def adopt_plugin(
         update(replacement, f"the built-in plugin is replaced by the file {command} with the SHA-256 {sha256}")
     tenant = namespace.namespace.path.rstrip("/")
     if tenant and tenant not in registration.allowed_namespaces:
-        allowed = (*registration.allowed_namespaces, tenant)
+        allowed_namespaces = (*registration.allowed_namespaces, tenant)
         update(
-            lambda before: replace(before, allowed_namespaces=allowed), "only the namespaces that use it may mount it"
+            lambda current: replace(current, allowed_namespaces=allowed_namespaces),
+            "only the namespaces that use it may mount it",
         )
     return version
 

@@ -49,7 +49,7 @@ def _read_text(item: Item, name: str, fields: JSONFields) -> str:
 
 
 def convert_password_policies(namespace: SourceNamespace) -> None:
-    """Convert the password policies. Whatever names an omitted one fails to generate a password."""
+    """Convert the password policies. A role or mount that refers to an omitted one cannot generate passwords."""
     for record in namespace.scan("sys/password_policy/"):
         with namespace.item(f"sys/policies/password/{record.name}", "password_policies") as item:
             fields = item.read_json(record)

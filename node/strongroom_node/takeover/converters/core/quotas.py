@@ -9,7 +9,7 @@ from strongroom_node.takeover.fields import JSONFields
 
 
 def convert_quotas(namespace: SourceNamespace) -> None:
-    """Convert the quotas, which the root namespace stores for all. Call this once the omitted mounts are removed."""
+    """Convert all quotas, which are stored in the root namespace. Call this once the omitted mounts are removed."""
     if not namespace.namespace.is_root:
         return
     quotas = namespace.components.quotas

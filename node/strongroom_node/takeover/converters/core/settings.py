@@ -51,8 +51,8 @@ def _read_audited_headers(fields: JSONFields) -> dict[str, Any]:
 
 
 def _read_ui_headers(fields: JSONFields) -> dict[str, Any]:
-    stored = fields.object("headers")
-    headers = {name: list(stored.texts(name)) for name in stored.list_names()}
+    source_headers = fields.object("headers")
+    headers = {name: list(source_headers.texts(name)) for name in source_headers.list_names()}
     with omit_on_error("a header is not valid here"):
         for name, values in headers.items():
             validate_ui_header(name, values)

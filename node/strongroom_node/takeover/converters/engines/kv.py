@@ -27,7 +27,7 @@ from strongroom_storage.transaction import Transaction
 _INLINE_BYTES_MAX: Final = 4 << 20
 """Versions beyond this size are written in transactions of their own."""
 
-_METADATA_VERSION: Final = 401
+_METADATA_VERSION_FIELD: Final = 401
 """OpenBao counts the changes of a secret's metadata. The count matters only with field 400, which is not supported."""
 
 
@@ -74,7 +74,7 @@ def _convert_versioned(mount: SourceMount) -> None:
 def _require_upgraded(mount: SourceMount, prefix: str) -> None:
     status = mount.get(prefix + "upgrading")
     if status is None:
-        is_upgraded = all(each.name.startswith(prefix) for each in mount.scan())
+        is_upgraded = all(source_record.name.startswith(prefix) for source_record in mount.scan())
     else:
         is_upgraded = ProtobufFields(status.peek()).boolean(2)
     if not is_upgraded:
@@ -105,11 +105,11 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
                 item.claim(data_record)
     secret = _read_metadata(fields, versions, micros(mount.conversion.now))
     item.tx.put(METADATA + name, record.encode(secret))
-    size = 0
+    total_bytes = 0
     for number, key in keys.items():
         body = _read_body(mount, key, number)
-        size += len(body)
-        if size <= _INLINE_BYTES_MAX:
+        total_bytes += len(body)
+        if total_bytes <= _INLINE_BYTES_MAX:
             item.tx.put(build_data_key(secret, number), body)
         else:
             item.defer(partial(_copy_body, mount, key, secret, number))
@@ -140,7 +140,7 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
     custom = fields.text_map(10)
     with omit_on_error("its custom_metadata is not valid here"):
         custom_metadata.validate(custom)
-    fields.ignore(_METADATA_VERSION)
+    fields.ignore(_METADATA_VERSION_FIELD)
     authors: dict[bytes, int] = {}
     updated_by = _intern_author(authors, fields.data(11))
     newest_first = [

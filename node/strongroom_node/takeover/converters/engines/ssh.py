@@ -46,7 +46,7 @@ def convert(mount: SourceMount) -> None:
             names = item.read_json(zero_address).texts("roles")
             otp_roles = tuple(name for name in names if isinstance(ROLES.get(item.tx, name), OTPRole))
             ZERO_ADDRESS.put(item.tx, "", None, otp_roles or None)
-    # An OTP is obsolete unless `convert_lease` meets its lease, which alone holds the OTP itself.
+    # An OTP is obsolete unless `convert_lease` converts its lease: only the lease holds the plaintext OTP.
     mount.discard("otp/", "salt", "config/migrationLog", *_CA_KEYS, *_CA_KEYS.values())
 
 
@@ -58,8 +58,8 @@ def _read_ca_key(mount: SourceMount, item: Item, key: str) -> str:
 
 def _build_issuer(private_text: str, public_text: str, name: str = "", issuer_id: str = "") -> StoredCA:
     with omit_on_error("its key type is not supported, or its two keys do not match"):
-        private = import_key_pair(private_text, public_text)
-    return build_stored_ca(private, public_text, name=name, inherited_id=issuer_id)
+        private_key = import_key_pair(private_text, public_text)
+    return build_stored_ca(private_key, public_text, name=name, inherited_id=issuer_id)
 
 
 def _convert_issuers(mount: SourceMount) -> None:

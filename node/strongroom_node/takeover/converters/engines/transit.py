@@ -33,10 +33,10 @@ def convert(mount: SourceMount) -> None:
     _convert_config(mount)
     if mount.get(f"policy/{_WRAPPING_KEY_NAME}"):
         with mount.item("wrapping_key") as item:
-            key, stored = _read_key(mount, item, _WRAPPING_KEY_NAME)
+            key, version_records = _read_key(mount, item, _WRAPPING_KEY_NAME)
             if key.kind != WRAPPING_KEY_TYPE:
                 raise Omitted(f"it is not of type {WRAPPING_KEY_TYPE.name}")
-            item.tx.put(WRAPPING_KEY, versions.encode(stored[-1]))
+            item.tx.put(WRAPPING_KEY, versions.encode(version_records[-1]))
     for record in mount.scan("policy/"):
         with mount.item(f"keys/{record.name}", "keys") as item:
             _convert_key(mount, item, record.name)
@@ -55,13 +55,13 @@ def _convert_config(mount: SourceMount) -> None:
 
 
 def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
-    key, stored = _read_key(mount, item, name)
+    key, version_records = _read_key(mount, item, name)
     if not is_name(name):
         raise Omitted("its name is not valid here")
     key = msgspec.structs.replace(key, id=generate_key_id())
     KEYS.put(item.tx, name, None, key)
-    for start in range(0, len(stored), _VERSIONS_PER_TRANSACTION):
-        batch = stored[start : start + _VERSIONS_PER_TRANSACTION]
+    for start in range(0, len(version_records), _VERSIONS_PER_TRANSACTION):
+        batch = version_records[start : start + _VERSIONS_PER_TRANSACTION]
         item.defer(partial(_put_versions, key, key.first_version + start, batch))
     item.report_write_time(key.created[-1] / MICROSECONDS)
     if rotation := key.compute_next_rotation():
@@ -70,8 +70,8 @@ def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
         item.report_change("with associated_data, new ciphertexts differ from the old ones, so equality searches miss")
 
 
-def _put_versions(key: TransitKey, first: int, stored: list[VersionRecord], tx: Transaction) -> None:
-    for number, version in enumerate(stored, first):
+def _put_versions(key: TransitKey, first_version: int, version_records: list[VersionRecord], tx: Transaction) -> None:
+    for number, version in enumerate(version_records, first_version):
         put_version(tx, key, number, version)
 
 
@@ -94,7 +94,7 @@ def _read_key(mount: SourceMount, item: Item, name: str) -> tuple[TransitKey, li
 
 
 def _add_missing_hmac_key(entry: dict[str, Any]) -> None:
-    """Complete a version from before Vault had HMACs. It has computed none, so any key will do."""
+    """Add a random HMAC key to a version from before Vault had HMACs. No existing HMAC depends on that key."""
     if not entry.get("hmac_key"):
         entry["hmac_key"] = encode_base64(random_bytes(HMAC_KEY_BYTES))
 

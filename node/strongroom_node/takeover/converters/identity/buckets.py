@@ -25,7 +25,7 @@ from strongroom_node.takeover.report import escape_path
 
 @contextmanager
 def require_readable(record: Record) -> Iterator[None]:
-    """Stop the takeover if a record cannot be converted in any form: it is not known whom it would deny access."""
+    """Stop the takeover if a record cannot be converted in any form, because its access restrictions are unknown."""
     try:
         yield
     except Exception as error:
@@ -36,7 +36,7 @@ def require_readable(record: Record) -> Iterator[None]:
 
 
 def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufFields]:
-    """Return a bucket's messages by ID, and account for it as carried. Raises FormatInvalid."""
+    """Return a bucket's messages by ID, and mark the bucket as carried. Raises FormatInvalid."""
     bucket = ProtobufFields(decompress(record.peek()))
     bucket.ignore(1)
     messages = {}

@@ -13,7 +13,7 @@ from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_storage.transaction import Transaction
 
-_ALIAS_CONFLICT: Final = "another entity has one of its aliases, perhaps in another case"
+_ALIAS_CONFLICT_REASON: Final = "another entity has one of its aliases, perhaps in another case"
 
 
 def convert_entities(namespace: SourceNamespace) -> None:
@@ -43,7 +43,7 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
         if entities.get_by_name(tx, entity.name):
             raise Omitted("another entity has its name, perhaps in another case")
         if any(entities.get_by_alias(tx, alias.mount_accessor, alias.name) for alias in entity.aliases):
-            raise Omitted(_ALIAS_CONFLICT)
+            raise Omitted(_ALIAS_CONFLICT_REASON)
         _put_entity(tx, entity)
         item.count("entity_aliases", len(entity.aliases))
         item.report_write_time(entity.updated / 1e6)
@@ -78,19 +78,19 @@ def _put_entity(tx: Transaction, entity: Entity) -> None:
 
 
 def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
-    """Store an omitted entity. If another one has its alias, disable that too, because the login would get it."""
-    rival_ids = set()
+    """Store an omitted entity as disabled. Also disable any entity with the same alias: logins would map to it."""
+    conflicting_ids = set()
     aliases = {}
     with namespace.components.identity.view.transaction() as tx:
         for alias in entity.aliases:
-            if rival := entities.get_by_alias(tx, alias.mount_accessor, alias.name):
-                rival_ids.add(rival.id)
+            if conflicting_entity := entities.get_by_alias(tx, alias.mount_accessor, alias.name):
+                conflicting_ids.add(conflicting_entity.id)
             else:
                 aliases[alias.mount_accessor, keys.encode_name(alias.name)] = alias
         _put_entity(tx, replace(entity, name=f"omitted-{entity.id}", aliases=tuple(aliases.values())))
     disable_entity(namespace, entity.id, "it cannot be carried")
-    for rival_id in rival_ids:
-        disable_entity(namespace, rival_id, _ALIAS_CONFLICT)
+    for conflicting_id in conflicting_ids:
+        disable_entity(namespace, conflicting_id, _ALIAS_CONFLICT_REASON)
 
 
 def disable_entity(namespace: SourceNamespace, entity_id: str, reason: str) -> None:

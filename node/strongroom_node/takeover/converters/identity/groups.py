@@ -19,8 +19,8 @@ from strongroom_node.takeover.records import Record
 DENY_ALL_POLICY: Final = "takeover-deny-all"
 
 _MEMBERS_PER_TRANSACTION: Final = 1000
-_ALIAS_CONFLICT: Final = "another group has its alias, perhaps in another case"
-_FOREIGN_MEMBER: Final = "it is a member of a group in a namespace that is not its own or below it"
+_ALIAS_CONFLICT_REASON: Final = "another group has its alias, perhaps in another case"
+_FOREIGN_MEMBER_REASON: Final = "it is a member of a group in a namespace that is not its own or below it"
 
 
 def convert_groups(namespace: SourceNamespace) -> None:
@@ -46,14 +46,14 @@ def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufF
     for record in mount.scan("packer/group/buckets/", include_settled=True):
         with buckets.require_readable(record):
             messages = buckets.unpack_bucket(mount, record).values()
-            own = [fields for fields in messages if buckets.find_owner(namespace, fields.text(13)) is namespace]
-        yield from ((record, fields) for fields in own)
+            own_groups = [fields for fields in messages if buckets.find_owner(namespace, fields.text(13)) is namespace]
+        yield from ((record, fields) for fields in own_groups)
 
 
 def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
     group = _read_group(namespace, fields)
     store = namespace.components.identity
-    rival = group.alias and store.get_group_by_alias(group.alias.mount_accessor, group.alias.name)
+    conflicting_group = group.alias and store.get_group_by_alias(group.alias.mount_accessor, group.alias.name)
     with namespace.item(f"identity/group/id/{group.id}", "groups") as item:
         item.track(fields)
         buckets.check_limits(group)
@@ -62,17 +62,19 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
             raise Omitted("its type is not supported")
         if store.get_group_by_name(group.name):
             raise Omitted("another group has its name, perhaps in another case")
-        if rival:
-            raise Omitted(_ALIAS_CONFLICT)
+        if conflicting_group:
+            raise Omitted(_ALIAS_CONFLICT_REASON)
         groups.put(item.tx.at(store.view), None, group)
         item.report_write_time(group.updated / 1e6)
     if item.is_carried:
         return
     with store.view.transaction() as tx:
-        groups.put(tx, None, replace(group, name=f"omitted-{group.id}", alias=None if rival else group.alias))
+        groups.put(
+            tx, None, replace(group, name=f"omitted-{group.id}", alias=None if conflicting_group else group.alias)
+        )
     _deny_members(namespace, group.id, "it cannot be carried")
-    if rival:  # a login that reports the alias joins only that group
-        _deny_members(namespace, rival.id, _ALIAS_CONFLICT)
+    if conflicting_group:  # a login that reports the alias joins only that group
+        _deny_members(namespace, conflicting_group.id, _ALIAS_CONFLICT_REASON)
 
 
 def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
@@ -113,7 +115,7 @@ def _add_entities(lineage: list[SourceNamespace], group_id: str, entity_ids: tup
         if owner in lineage:
             member_ids.append(entity_id)
         elif owner:
-            disable_entity(owner, entity_id, _FOREIGN_MEMBER)
+            disable_entity(owner, entity_id, _FOREIGN_MEMBER_REASON)
     for start in range(0, len(member_ids), _MEMBERS_PER_TRANSACTION):
         with lineage[0].components.identity.view.transaction() as tx:
             for entity_id in member_ids[start : start + _MEMBERS_PER_TRANSACTION]:
@@ -125,7 +127,7 @@ def _add_to_parent(lineage: list[SourceNamespace], group_id: str, parent_id: str
     if owner is None:
         return
     if not owner.path.startswith(lineage[0].path):
-        _deny_members(lineage[0], group_id, _FOREIGN_MEMBER)
+        _deny_members(lineage[0], group_id, _FOREIGN_MEMBER_REASON)
         return
     with owner.components.identity.view.transaction() as tx:
         groups.link_child(tx, parent_id, group_id)

@@ -1,4 +1,4 @@
-"""Login MFA: methods, enforcements and TOTP seeds. An enforcement always stays, even if none of its methods does."""
+"""Login MFA: methods, enforcements and TOTP seeds. An enforcement is stored even if all its methods are omitted."""
 
 from base64 import b32decode
 from collections.abc import Callable
@@ -19,14 +19,14 @@ from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_node.takeover.records import Outcome, Record
 
-_METHODS: Final = "sys/login-mfa/method/"
-_SEEDS: Final = "sys/mfa/totpkeys/"
+_METHODS_PREFIX: Final = "sys/login-mfa/method/"
+_SEEDS_PREFIX: Final = "sys/mfa/totpkeys/"
 _ALGORITHMS: Final = {0: "SHA1", 1: "SHA256", 2: "SHA512"}
 
 
 def convert_mfa(namespace: SourceNamespace) -> None:
     """Convert the methods and the enforcements."""
-    for record in namespace.scan(_METHODS):
+    for record in namespace.scan(_METHODS_PREFIX):
         with namespace.item(_build_method_path(record.name), "mfa_methods") as item:
             fields = item.read_protobuf(record)
             owner = buckets.find_owner(namespace, fields.text(10))
@@ -134,13 +134,19 @@ def _convert_enforcement(namespace: SourceNamespace, record: Record) -> None:
         enforcement = replace(enforcement, mfa_method_ids=())
     methods = list(filter(None, (_find_method(owner, method_id) for method_id in enforcement.mfa_method_ids)))
     _put_enforcement(owner, enforcement, methods, "")
-    for other in namespace.conversion.namespaces.values():
-        if other is not owner and other.path.startswith(owner.path) and _may_apply_in(other, enforcement):
-            _put_enforcement(other, enforcement, methods, f"it is a copy of the enforcement in {owner.path or 'root'}")
+    for other_namespace in namespace.conversion.namespaces.values():
+        if (
+            other_namespace is not owner
+            and other_namespace.path.startswith(owner.path)
+            and _may_apply_in(other_namespace, enforcement)
+        ):
+            _put_enforcement(
+                other_namespace, enforcement, methods, f"it is a copy of the enforcement in {owner.path or 'root'}"
+            )
 
 
 def _find_method(namespace: SourceNamespace, method_id: str) -> MFAMethod | None:
-    methods = (other.components.identity.mfa.get_method(method_id) for other in buckets.list_lineage(namespace))
+    methods = (ancestor.components.identity.mfa.get_method(method_id) for ancestor in buckets.list_lineage(namespace))
     return next(filter(None, methods), None)
 
 
@@ -172,7 +178,7 @@ def _put_enforcement(namespace: SourceNamespace, enforcement: Enforcement, metho
 
 
 def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFields) -> None:
-    """Convert an entity's TOTP seeds. The entity has the settings of each, and a record of its own has the key."""
+    """Convert an entity's TOTP seeds. The entity has each seed's settings, and a separate record has its key."""
     for entry in entity.messages(10):
         method_id = entry.text(1)
         with namespace.item(f"{_build_method_path(method_id)}/{entity_id}", "mfa_seeds") as item:
@@ -182,7 +188,9 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
             secret.ignore(1)  # the method's name
             fields = secret.message(2)
             fields.ignore(1, 6, 8)  # the issuer, key size and account name of the enrollment
-            keys = (other.get(f"{_SEEDS}{method_id}/{entity_id}") for other in buckets.list_lineage(namespace))
+            keys = (
+                ancestor.get(f"{_SEEDS_PREFIX}{method_id}/{entity_id}") for ancestor in buckets.list_lineage(namespace)
+            )
             record = next(filter(None, keys), None)
             inline_key = fields.text(9)
             key = inline_key if record is None else item.read_json(record).text("key")
@@ -195,7 +203,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
 
 def discard_unused_seeds(namespace: SourceNamespace) -> None:
     """Omit the seeds of omitted methods. Those of deleted methods and entities, and destroyed ones, are obsolete."""
-    for record in namespace.scan(_METHODS, include_settled=True):
+    for record in namespace.scan(_METHODS_PREFIX, include_settled=True):
         if record.outcome == Outcome.OMITTED:
-            namespace.omit(_build_method_path(record.name), "the method is omitted", f"{_SEEDS}{record.name}/")
-    namespace.discard(_SEEDS)
+            namespace.omit(_build_method_path(record.name), "the method is omitted", f"{_SEEDS_PREFIX}{record.name}/")
+    namespace.discard(_SEEDS_PREFIX)

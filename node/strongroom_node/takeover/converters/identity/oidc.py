@@ -30,9 +30,9 @@ from strongroom_node.takeover.records import Outcome
 
 T = TypeVar("T", bound=OIDCRecord)
 
-_PUBLIC_KEYS: Final = "oidc_tokens/public_keys/"
-_ROLES: Final = "oidc_tokens/roles/"
-_CLIENTS: Final = "oidc_provider/client/"
+_PUBLIC_KEYS_PREFIX: Final = "oidc_tokens/public_keys/"
+_ROLES_PREFIX: Final = "oidc_tokens/roles/"
+_CLIENTS_PREFIX: Final = "oidc_provider/client/"
 
 
 def convert(mount: SourceMount) -> None:
@@ -43,12 +43,12 @@ def convert(mount: SourceMount) -> None:
             store.CONFIG.put(item.tx.at(mount.namespace.components.identity.oidc), "", None, config)
     mount.discard(f"oidc_provider/assignment/{store.ALLOW_ALL}")
     _convert_table(mount, "oidc_tokens/named_keys/", store.KEYS, _read_key)
-    _convert_table(mount, _ROLES, store.ROLES, _read_role)
+    _convert_table(mount, _ROLES_PREFIX, store.ROLES, _read_role)
     _convert_table(mount, "oidc_provider/scope/", store.SCOPES, _read_scope)
     _convert_table(mount, "oidc_provider/assignment/", store.ASSIGNMENTS, _read_assignment)
-    _convert_table(mount, _CLIENTS, store.CLIENTS, _read_client)
+    _convert_table(mount, _CLIENTS_PREFIX, store.CLIENTS, _read_client)
     _convert_table(mount, "oidc_provider/provider/", store.PROVIDERS, _read_provider)
-    mount.discard(_PUBLIC_KEYS)
+    mount.discard(_PUBLIC_KEYS_PREFIX)
     record = mount.get(f"oidc_provider/provider/{store.DEFAULT}")
     if record is not None and record.outcome == Outcome.OMITTED:  # the built-in one would allow every client
         with mount.item(f"oidc/provider/{store.DEFAULT}") as item:
@@ -82,21 +82,23 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
         DAY_SECONDS,
         DAY_SECONDS,
     )
-    has_users = any(mount.store.has_records(mount.prefix + prefix) for prefix in (_ROLES, _CLIENTS))
+    has_users = any(mount.store.has_records(mount.prefix + prefix) for prefix in (_ROLES_PREFIX, _CLIENTS_PREFIX))
     if is_default and not has_users and not fields.has("signing_key"):
         raise Obsolete  # like OpenBao, this server generates it on first use
-    signing = _read_key_pair(fields.raw("signing_key"), settings["algorithm"])
-    following = _read_key_pair(fields.raw("next_signing_key"), settings["algorithm"])
+    signing_key = _read_key_pair(fields.raw("signing_key"), settings["algorithm"])
+    next_key = _read_key_pair(fields.raw("next_signing_key"), settings["algorithm"])
     now = int(mount.conversion.now)
-    retired = []
+    retired_keys = []
     for entry in fields.objects("key_ring"):
         key_id = entry.text("key_id")
         expiry = int(entry.time("expire_at")) or now + settings["verification_ttl"]
-        record = mount.get(_PUBLIC_KEYS + key_id)
-        if record is not None and expiry > now and key_id not in {signing.public["kid"], following.public["kid"]}:
-            retired.append(SigningKey(public=jws.import_key(decode_json(item.read(record))).public, expires_at=expiry))
-    rotated = (int(fields.time("next_rotation")) or now) - settings["rotation_period"]
-    return NamedKey(signing=signing, next_key=following, retired=tuple(retired), rotated=rotated, **settings)
+        record = mount.get(_PUBLIC_KEYS_PREFIX + key_id)
+        if record is not None and expiry > now and key_id not in {signing_key.public["kid"], next_key.public["kid"]}:
+            retired_keys.append(
+                SigningKey(public=jws.import_key(decode_json(item.read(record))).public, expires_at=expiry)
+            )
+    rotated_at = (int(fields.time("next_rotation")) or now) - settings["rotation_period"]
+    return NamedKey(signing=signing_key, next_key=next_key, retired=tuple(retired_keys), rotated=rotated_at, **settings)
 
 
 def _read_key_pair(jwk: dict[str, str] | None, algorithm: str) -> SigningKey:

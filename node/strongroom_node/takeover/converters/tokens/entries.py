@@ -18,8 +18,8 @@ from strongroom_node.tokens.policies import ROOT, WRAPPING, deduplicate_names
 
 LEASE_PREFIX: Final = "sys/expire/id/"
 
-_LEASE_COPIES: Final = ("client_token", "data", "lease_id", "login_role", "path", "token_type", "version")
-_AUTH_COPIES: Final = (
+_REDUNDANT_LEASE_FIELDS: Final = ("client_token", "data", "lease_id", "login_role", "path", "token_type", "version")
+_REDUNDANT_AUTH_FIELDS: Final = (
     "accessor",
     "bound_cidrs",
     "client_token",
@@ -45,17 +45,18 @@ _AUTH_COPIES: Final = (
 def read_live_token(
     namespace: SourceNamespace, item: Item, fields: JSONFields, name: str
 ) -> tuple[TokenEntry, JSONFields]:
-    """Return a token's entry without its key and parent, and its lease's `auth`. Raises Obsolete if it is dead.
+    """Return a token's entry without its key and parent, and its lease's `auth`.
 
-    `name` is the source's salted ID. The lease is claimed for the item.
+    `name` is the source's salted ID. The lease is claimed for the item. Raises Obsolete for an expired or revoked
+    token.
     """
     entry = _read_record(fields)
     lease_id = posixpath.normpath(f"{entry.path}/{name}").lstrip("/") + namespace.namespace.suffix
     record = namespace.get(LEASE_PREFIX + lease_id)
     lease = JSONFields(None) if record is None else item.read_json(record)
-    lease.ignore(*_LEASE_COPIES)
+    lease.ignore(*_REDUNDANT_LEASE_FIELDS)
     auth = lease.object("auth")
-    auth.ignore(*_AUTH_COPIES)
+    auth.ignore(*_REDUNDANT_AUTH_FIELDS)
     expire_time = lease.time("expire_time")
     is_permanent = entry.policies == (ROOT,) and not entry.creation_ttl and not expire_time
     is_expired = not is_permanent and expire_time <= namespace.conversion.now
@@ -81,7 +82,7 @@ def read_live_token(
 
 
 def _read_record(fields: JSONFields) -> TokenEntry:
-    """Read the fields that no token is omitted for. Early versions of Vault stored them under Go's names."""
+    """Read the fields that never cause an omission. Early versions of Vault stored them under Go's names."""
     fields.ignore("external_id")
     uses = [count for count in (fields.integer("num_uses"), fields.integer("NumUses")) if count]
     return TokenEntry(

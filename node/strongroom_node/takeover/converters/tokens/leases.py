@@ -19,7 +19,7 @@ from strongroom_node.tokens import vault_tokens
 
 
 def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, losses: LossCounter) -> None:
-    """Convert the leases that no token has claimed as its own."""
+    """Convert the leases that were not already converted with their tokens."""
     index = LeaseIndex(namespace.components.scope)
     now = namespace.conversion.now
     for record in namespace.scan(LEASE_PREFIX):
@@ -76,7 +76,7 @@ def _read_lease(mount: SourceMount, item: Item, fields: JSONFields, lease_id: st
 
 
 def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: str, owners: OwnerIndex) -> Lease:
-    """Link a lease to the token whose revocation revokes it. It expires now if that token is dead or omitted."""
+    """Link a lease to the token whose revocation revokes it. It expires now if that token is obsolete or omitted."""
     if token.startswith(vault_tokens.BATCH_PREFIXES):
         claims = vault_tokens.decrypt_batch_token(namespace.store.keyring.terms, token)
         if claims is None:
@@ -90,7 +90,7 @@ def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: s
     if owner is None:
         return lease
     if owner.outcome is not Outcome.CARRIED:
-        # An owner that is only presumed lost is no reason to revoke a credential that is in use.
+        # Without a record, the owner is only assumed to be omitted, which does not justify revoking a live credential.
         return lease if owner.record is None else _cap_expiry(lease, namespace.conversion.now)
     namespace.components.tokens.link_owner(item.tx, owner.key)
     return replace(lease, token=owner.key)

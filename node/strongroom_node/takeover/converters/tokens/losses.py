@@ -14,7 +14,7 @@ _REASONS_MAX: Final = 8
 
 
 def build_loss_path(mount: SourceMount | None) -> str:
-    """Return the path under which a mount's tokens and leases are omitted: its own, or else the one that lists them."""
+    """Return the path under which a mount's tokens and leases are omitted: its own, or its lease lookup path."""
     if mount is None:
         return "sys/leases/lookup/"
     return mount.entry.path if mount.omission else "sys/leases/lookup/" + mount.entry.path
@@ -28,7 +28,7 @@ class LossCounter:
         self._counts: defaultdict[str, Counter[tuple[str, str]]] = defaultdict(Counter)
 
     def count(self, item: Item, kind: str) -> None:
-        """Count an item that has ended, if it is omitted. `kind` is TOKENS or LEASES."""
+        """Count a completed item if it was omitted. `kind` is TOKENS or LEASES."""
         if item.omission:
             counts = self._counts[item.path]
             is_listed = (item.omission, kind) in counts or len(counts) < _REASONS_MAX

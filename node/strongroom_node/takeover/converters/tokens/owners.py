@@ -1,4 +1,4 @@
-"""What became of each token, which decides the fate of its children, leases and cubbyholes."""
+"""The outcome of each token, which determines the outcome of its children, leases and cubbyholes."""
 
 from typing import NamedTuple
 
@@ -26,14 +26,14 @@ class OwnerIndex:
         self._has_unreadable_token = False
 
     def add_uncarried(self, token: str, record: Record) -> None:
-        """Index a token that is dead, omitted, or waiting for its parent. `token` is empty if it is unreadable."""
+        """Index a token that is obsolete, omitted, or waiting for its parent. `token` is empty if it is unreadable."""
         if token:
             self._record_keys.put(token, record.key.encode(errors="surrogateescape"))
         else:
             self._has_unreadable_token = True
 
     def find(self, token: str, namespace: SourceNamespace) -> Owner | None:
-        """Return a token that owns something in a namespace, or None if the source does not have the token.
+        """Return the token that owns a lease, cubbyhole or token in a namespace, or None if the source lacks it.
 
         Raises Omitted if the token's home is neither that namespace nor an ancestor.
         """

@@ -1,4 +1,4 @@
-"""The service tokens of a namespace, each after its parent. A token ends with a parent that is dead or omitted."""
+"""The service tokens of a namespace, each after its parent. The child of an obsolete or omitted token is dropped."""
 
 from typing import Final
 
@@ -91,7 +91,7 @@ class TokenConverter:
 
 
 def _peek_ids(record: Record) -> tuple[str, str]:
-    """Return a token and its parent. Both are empty for a damaged record, which its item omits."""
+    """Return a token and its parent. Both are empty for a corrupt record, which is omitted later."""
     try:
         fields = JSONFields.decode(record.peek())
         return fields.text("id", "ID"), fields.text("parent", "Parent")

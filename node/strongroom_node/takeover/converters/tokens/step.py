@@ -15,7 +15,7 @@ _INDEXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/token/salt",
 
 
 def convert_tokens(root: SourceNamespace) -> None:
-    """Convert all namespaces when the root namespace has its turn, because a token owns things in its descendants."""
+    """Convert all namespaces in the call for root, because a token can own leases and cubbyholes in descendants."""
     if not root.namespace.is_root:
         return
     convert_keys(root)

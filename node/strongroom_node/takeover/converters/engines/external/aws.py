@@ -14,10 +14,16 @@ from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_ROOT_TEXTS: Final = (
+_ROOT_STRING_FIELDS: Final = (
     *("access_key", "secret_key", "region", "iam_endpoint", "sts_endpoint", "sts_region", "username_template"),
 )
-_ROLE_TEXTS: Final = ("policy_document", "user_path", "permissions_boundary_arn", "mfa_serial_number", "external_id")
+_ROLE_STRING_FIELDS: Final = (
+    "policy_document",
+    "user_path",
+    "permissions_boundary_arn",
+    "mfa_serial_number",
+    "external_id",
+)
 
 
 def convert(mount: SourceMount) -> None:
@@ -28,8 +34,8 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:
             fields = item.read_json(record)
-            times = AWSLeaseConfig(lease=fields.seconds("Lease"), lease_max=fields.seconds("LeaseMax"))
-            LEASE.put(item.tx, "", None, times)
+            lease_config = AWSLeaseConfig(lease=fields.seconds("Lease"), lease_max=fields.seconds("LeaseMax"))
+            LEASE.put(item.tx, "", None, lease_config)
     for record in mount.scan("role/"):
         mount.discard(f"policy/{record.name}")
         with mount.item(f"roles/{record.name}", "roles") as item:
@@ -49,7 +55,7 @@ def convert(mount: SourceMount) -> None:
 def _read_root(fields: JSONFields) -> RootConfig:
     fields.ignore("identity_token_ttl")  # it has no effect without identity_token_audience
     data = {
-        **{name: fields.text(name) for name in _ROOT_TEXTS},
+        **{name: fields.text(name) for name in _ROOT_STRING_FIELDS},
         **{name: fields.texts(name) for name in ("sts_fallback_endpoints", "sts_fallback_regions")},
         "max_retries": fields.integer("max_retries") if fields.has("max_retries") else None,
     }
@@ -64,7 +70,7 @@ def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
         raise Omitted("it was written with the fields policy or arn: write it with credential_type")
     return {
         "credential_type": credential_types[0],
-        **{name: fields.text(name) for name in _ROLE_TEXTS},
+        **{name: fields.text(name) for name in _ROLE_STRING_FIELDS},
         **{name: fields.texts(name) for name in ("role_arns", "policy_arns", "iam_groups")},
         **{name: fields.seconds(name) for name in ("default_sts_ttl", "max_sts_ttl")},
         **{name: fields.text_map(name) for name in ("iam_tags", "session_tags")},
@@ -81,16 +87,17 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     if any(other.username == role.username for other in static_roles.STATIC_ROLES.all(mount.view).values()):
         raise Omitted("another static role has the same user, and they would delete each other's keys")
     now = mount.conversion.now
-    due = key.time("expiration") or now + role.rotation_period  # Vault before 1.19 restarted the period at each unseal
+    # Vault before 1.19 restarted the period at each unseal.
+    due_at = key.time("expiration") or now + role.rotation_period
     role = replace(
         role,
         access_key=key.text("access_key"),
         secret_key=key.text("secret_key"),
-        changed_at=min(due - role.rotation_period, now),
+        changed_at=min(due_at - role.rotation_period, now),
     )
     static_roles.STATIC_ROLES.put(item.tx, static_roles.STATIC_ROLES.key(request), None, role)
-    at = role.changed_at + role.rotation_period if role.access_key else now
-    schedule_rotation(mount, item, static_roles.TASK.name, name, at)
+    rotate_at = role.changed_at + role.rotation_period if role.access_key else now
+    schedule_rotation(mount, item, static_roles.TASK.name, name, rotate_at)
 
 
 def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:

@@ -19,7 +19,7 @@ from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_PASSWORD_SECONDS: Final = 10 * 365 * 86400.0
+_LEGACY_PASSWORD_TTL_SECONDS: Final = 10 * 365 * 86400.0
 """The lifetime of a leased password, before Vault stored its expiry with the lease."""
 
 
@@ -121,7 +121,7 @@ def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> Conver
         role=fields.text("role").lower(),
         tenant_id=_require_tenant(mount),
         created_at=lease.issue_time,
-        max_ttl=expires_at - lease.issue_time if expires_at else _PASSWORD_SECONDS,
+        max_ttl=expires_at - lease.issue_time if expires_at else _LEGACY_PASSWORD_TTL_SECONDS,
         password_name=fields.text("key_id") or object_id,
         key_id=fields.text("key_id"),
     )

@@ -37,7 +37,7 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome, Record
 
-_DETAILS: Final = (
+_CONNECTION_DETAIL_FIELDS: Final = (
     *("connection_url", "username", "password", "username_template", "password_authentication", "disable_escaping"),
     *("max_open_connections", "max_idle_connections", "max_connection_lifetime"),
     *("tls_ca", "tls_certificate", "private_key", "tls_certificate_key", "tls_server_name", "tls_skip_verify"),
@@ -62,8 +62,8 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("static-role/"):
         with mount.item(f"static-roles/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, validate_name(record.name), item.read_json(record), static_wal)
-    root_wal.discard_rest()
-    static_wal.discard_rest()
+    root_wal.discard_unclaimed()
+    static_wal.discard_unclaimed()
 
 
 def _select_external_version(mount: SourceMount, record: Record) -> str | None:
@@ -85,8 +85,8 @@ def _convert_connection(
     now = mount.conversion.now
     config = _read_connection(fields, now) if version is None else _read_external_connection(fields, version, now)
     password = fields.object("connection_details").raw("password")
-    pending = wal.take(item, name, lambda data: data.raw("OldPassword") == password).text("NewPassword")
-    config = replace(config, root=replace(config.root, next=pending))
+    pending_password = wal.take(item, name, lambda data: data.raw("OldPassword") == password).text("NewPassword")
+    config = replace(config, root=replace(config.root, next=pending_password))
     CONFIGS.put(item.tx, name, None, config)
     schedule_rotation(mount, item, root.ROTATE.name, name, compute_due_time(item, config, now), name)
 
@@ -125,7 +125,7 @@ def _read_connection(fields: JSONFields, now: float) -> Config:
         raise Omitted("its external plugin is not in the catalog")
     details = fields.object("connection_details")
     details.ignore("backend")  # Terraform sends it, and no plugin reads it
-    data = {name: details.raw(name) for name in _DETAILS} | _read_engine_settings(fields, now)
+    data = {name: details.raw(name) for name in _CONNECTION_DETAIL_FIELDS} | _read_engine_settings(fields, now)
     request = build_request(connections.PATHS, "config/{name}", data)
     reason = "its address, root_rotation_statements or username_template is not accepted here"
     with omit_on_error(f"{reason}: a URL must not name files, such as sslrootcert"):
@@ -174,8 +174,8 @@ def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
 def _read_credential_config(fields: JSONFields, config: Config | None) -> dict[str, str]:
     credential_type = fields.choice("credential_type", CREDENTIAL_TYPES)
     if credential_type != "password":
-        stored = fields.object("credential_config").read_all()
-        settings = {name: str(value) for name, value in stored.items() if value}
+        source_settings = fields.object("credential_config").read_all()
+        settings = {name: str(value) for name, value in source_settings.items() if value}
         with omit_on_error(f"the credential type {credential_type} is not supported"):
             roles.validate_credential_type(credential_type, settings, config)
         return settings
@@ -207,8 +207,8 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     if config is not None and config.username == role.username:
         item.report_change("its password is no longer rotated, because it is that of the connection's root user")
     STATIC_ROLES.put(item.tx, name, None, role)
-    due = compute_due_time(item, role, now, account.time("next_vault_rotation"))
-    schedule_rotation(mount, item, static_roles.ROTATE.name, name, due, role.db_name)
+    due_at = compute_due_time(item, role, now, account.time("next_vault_rotation"))
+    schedule_rotation(mount, item, static_roles.ROTATE.name, name, due_at, role.db_name)
 
 
 def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> ConvertedLease:

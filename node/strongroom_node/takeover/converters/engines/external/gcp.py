@@ -58,9 +58,9 @@ def convert(mount: SourceMount) -> None:
 
 def _read_config(fields: JSONFields, now: float) -> Config:
     fields.ignore("ServiceAccountEmail", "identity_token_ttl")  # they have no effect without identity_token_audience
-    text = fields.text("CredentialsRaw")
+    key_file = fields.text("CredentialsRaw")
     with omit_on_error("its credentials are not the key file of a service account"):
-        key = parse_key_file(text) if text else None
+        key = parse_key_file(key_file) if key_file else None
     return Config(
         credentials=key,
         schedule=read_root_schedule(fields, now),
@@ -93,8 +93,8 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
     with omit_on_error("its bindings name a resource that is not supported"):
         grants = canonicalize_bindings(account.bindings)
     records.put(item.tx, name, None, account)
-    before = LEDGERS.get(item.tx, account.email)
-    ledger = before or Ledger(project=account.project, email=account.email)
+    previous_ledger = LEDGERS.get(item.tx, account.email)
+    ledger = previous_ledger or Ledger(project=account.project, email=account.email)
     key_ids = () if account.token_key is None else (account.token_key.private_key_id,)
     ledger = replace(
         ledger,
@@ -103,7 +103,7 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
         grants=merge_bindings([*ledger.grants.items(), *grants.items()]),
         key_ids=(*ledger.key_ids, *key_ids),
     )
-    LEDGERS.put(item.tx, account.email, before, ledger)
+    LEDGERS.put(item.tx, account.email, previous_ledger, ledger)
 
 
 def _read_managed_account(fields: JSONFields, name: AccountName) -> ManagedAccount:

@@ -15,8 +15,8 @@ from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_CONFIG_TEXTS: Final = ("kubernetes_host", "kubernetes_ca_cert", "service_account_jwt")
-_ROLE_TEXTS: Final = (
+_CONFIG_STRING_FIELDS: Final = ("kubernetes_host", "kubernetes_ca_cert", "service_account_jwt")
+_ROLE_STRING_FIELDS: Final = (
     *("allowed_kubernetes_namespace_selector", "service_account_name", "name_template"),
     *("kubernetes_role_name", "kubernetes_role_type", "generated_role_rules"),
 )
@@ -27,7 +27,7 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config"):
         with mount.item("config", is_essential=True) as item:
             fields = item.read_json(record)
-            data: dict[str, Any] = {name: fields.text(name) or None for name in _CONFIG_TEXTS}
+            data: dict[str, Any] = {name: fields.text(name) or None for name in _CONFIG_STRING_FIELDS}
             data["disable_local_ca_jwt"] = fields.boolean("disable_local_ca_jwt")
             with omit_on_error("its kubernetes_host or service_account_jwt is not accepted here"):
                 CONFIG.put(item.tx, "", None, config.update_config(None, build_request(config.PATHS, "config", data)))
@@ -45,7 +45,7 @@ def convert(mount: SourceMount) -> None:
 def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
     fields.ignore("name")
     return {
-        **{name: fields.text(name) for name in _ROLE_TEXTS},
+        **{name: fields.text(name) for name in _ROLE_STRING_FIELDS},
         **{name: fields.texts(name) for name in ("allowed_kubernetes_namespaces", "token_default_audiences")},
         **{name: fields.seconds(name) for name in ("token_default_ttl", "token_max_ttl")},
         **{name: fields.text_map(name) for name in ("extra_labels", "extra_annotations")},

@@ -56,7 +56,7 @@ _LOGIN_SETTINGS: Final = (
 _PREVIOUS_BIND_PASSWORD_SECONDS: Final = 600.0
 """For this long after a root rotation, Vault also tries the previous password, because replicas may lag."""
 
-_SHARED_ACCOUNT: Final = "another role or library set manages the same account"
+_SHARED_ACCOUNT_REASON: Final = "another role or library set manages the same account"
 
 
 def convert(mount: SourceMount) -> None:
@@ -72,7 +72,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("static-role/"):
         with mount.item(f"static-role/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, record.name, item.read_json(record), wal)
-    wal.discard_rest()
+    wal.discard_unclaimed()
     for record in mount.scan("library/"):
         with mount.item(f"library/{record.name}", "library_sets") as item:
             _convert_set(mount, item, record.name, item.read_json(record))
@@ -132,8 +132,8 @@ def _read_role(fields: JSONFields, name: str, now: float) -> Role:
     return role
 
 
-def _guess_entry(mount: SourceMount, username: str) -> str:
-    """Return the DN of an account that is directly below `userdn`. It only detects two roles for one account."""
+def _guess_account_dn(mount: SourceMount, username: str) -> str:
+    """Return the DN of an account that is directly below `userdn`. It is used only to detect duplicate roles."""
     settings = (CONFIG.get(mount.view) or Config()).settings
     return normalize_dn(f"{settings.userattr}={username},{settings.userdn}")
 
@@ -147,7 +147,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     role = StaticRole(
         username=passwords.given.username,
         dn=dn,
-        entry=normalize_dn(dn) if dn else _guess_entry(mount, passwords.given.username),
+        entry=normalize_dn(dn) if dn else _guess_account_dn(mount, passwords.given.username),
         rotation_period=times.period,
         rotation_schedule=times.schedule,
         rotation_window=times.window,
@@ -155,10 +155,10 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
         last_password=account.text("last_password"),
     )
     key = _validate_name(name)
-    with omit_on_error(_SHARED_ACCOUNT):
+    with omit_on_error(_SHARED_ACCOUNT_REASON):
         STATIC_ROLES.put(item.tx, key, None, role)
-    due = compute_due_time(item, role, now, account.time("next_vault_rotation"))
-    schedule_rotation(mount, item, static_roles.ROTATE.name, key, due)
+    due_at = compute_due_time(item, role, now, account.time("next_vault_rotation"))
+    schedule_rotation(mount, item, static_roles.ROTATE.name, key, due_at)
 
 
 def _convert_set(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
@@ -176,7 +176,7 @@ def _convert_set(mount: SourceMount, item: Item, name: str, fields: JSONFields) 
     SETS.put(item.tx, _validate_name(name), None, library.update_set(None, request))
     for username in usernames:
         account = _read_library_account(mount, item, name, username)
-        with omit_on_error(_SHARED_ACCOUNT):
+        with omit_on_error(_SHARED_ACCOUNT_REASON):
             ACCOUNTS.put(item.tx, hash_name(username), None, account)
 
 
@@ -190,7 +190,7 @@ def _read_library_account(mount: SourceMount, item: Item, set_name: str, usernam
     )
     return LibraryAccount(
         set_name=set_name,
-        entry=_guess_entry(mount, username),
+        entry=_guess_account_dn(mount, username),
         passwords=Passwords(given=Account(username=username, password=password), changed_at=mount.conversion.now),
         check_out=None if status.boolean("is_available") else check_out,
     )
@@ -204,8 +204,8 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
         deletion = render_ldif(
             "deletion_ldif", lease.internal.text("deletion_ldif"), lease.internal.raw("template_data")
         )
-    dns = (normalize_dn(record.dn) for record in deletion.records if isinstance(record, DeleteRecord))
-    reservation = Reservation(lease.id, list(dict.fromkeys(dns)))
+    distinguished_names = (normalize_dn(record.dn) for record in deletion.records if isinstance(record, DeleteRecord))
+    reservation = Reservation(lease.id, list(dict.fromkeys(distinguished_names)))
     with omit_on_error("another lease has an entry of the same name"):
         reservation.acquire(mount.engine, item.tx.at(mount.view))
     internal = {"name": lease.internal.text("name"), "ldif": [deletion.text], "ids": {}, **reservation.encode()}
@@ -215,8 +215,9 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
 def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> dict[str, Any]:
     """Link a lease to its check-out, and identify the borrower's token as our engine does.
 
-    A lease outlives its check-in, and must not end a later check-out. Only the password in its response shows that,
-    and a renewal drops the response. In doubt the lease counts as current, so that its expiry changes the password.
+    A lease outlives its check-in, and its expiry must not check in a later check-out. Only the password in its response
+    shows which check-out it belongs to, and a renewal drops the response. Without the response the lease counts as
+    current, so that its expiry rotates the password.
     """
     username = lease.internal.text("service_account_name")
     internal = {"set_name": lease.internal.text("set_name"), "service_account_name": username, "check_out": lease.id}
@@ -227,15 +228,15 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
         return internal
     if lease.data.get("password") not in {None, account.passwords.given.password}:
         return internal
-    salted = hashlib.sha1((mount.entry.uuid + lease.token).encode(), usedforsecurity=False).hexdigest()
-    if salted == account.check_out.token:  # the form in which Vault shows a token to an engine
-        check_out = replace(account.check_out, token=_identify_token(mount, lease.token))
+    salted_token = hashlib.sha1((mount.entry.uuid + lease.token).encode(), usedforsecurity=False).hexdigest()
+    if salted_token == account.check_out.token:  # the form in which Vault shows a token to an engine
+        check_out = replace(account.check_out, token=_hash_token(mount, lease.token))
         ACCOUNTS.put(item.tx.at(mount.view), hash_name(username), account, replace(account, check_out=check_out))
     return internal | {"check_out": account.check_out.id}
 
 
-def _identify_token(mount: SourceMount, token: str) -> str:
-    """Return the hash by which our engine knows a token: that of its key."""
+def _hash_token(mount: SourceMount, token: str) -> str:
+    """Return the hash of a token's storage key, by which our engine identifies the token."""
     namespaces = mount.conversion.namespaces
     home = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
     return hash_name(home.components.tokens.compute_key(token))

@@ -12,7 +12,7 @@ from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.items import Item
 
-_ACCESS_TEXTS: Final = ("address", "token", "ca_cert", "client_cert", "client_key")
+_ACCESS_STRING_FIELDS: Final = ("address", "token", "ca_cert", "client_cert", "client_key")
 
 
 def convert(mount: SourceMount) -> None:
@@ -20,7 +20,7 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config/access"):
         with mount.item("config/access", is_essential=True) as item:
             fields = item.read_json(record)
-            access = {name: fields.text(name) for name in _ACCESS_TEXTS}
+            access = {name: fields.text(name) for name in _ACCESS_STRING_FIELDS}
             length = fields.integer("max_token_name_length")
             request = build_request(config.PATHS, "config/access", {**access, "max_token_name_length": length})
             with omit_on_error("its address or token is not accepted here: NOMAD_ADDR and Unix sockets are not used"):

@@ -26,8 +26,10 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:
             fields = item.read_json(record)
-            times = RabbitMQLeaseConfig(ttl=fields.seconds("ttl", "TTL"), max_ttl=fields.seconds("max_ttl", "MaxTTL"))
-            LEASE.put(item.tx, "", None, times)
+            lease_config = RabbitMQLeaseConfig(
+                ttl=fields.seconds("ttl", "TTL"), max_ttl=fields.seconds("max_ttl", "MaxTTL")
+            )
+            LEASE.put(item.tx, "", None, lease_config)
     for record in mount.scan("role/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             fields = item.read_json(record)

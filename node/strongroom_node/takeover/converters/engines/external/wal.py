@@ -24,7 +24,7 @@ class WALEntry(NamedTuple):
 
 
 def scan_wal(mount: SourceMount) -> Iterator[WALEntry]:
-    """Yield the entries that are not accounted for. An unreadable one is skipped, and later omitted as unknown."""
+    """Yield the entries that are still pending. An unreadable one is skipped, and later omitted as unknown."""
     for record in mount.scan("wal/"):
         try:
             fields = JSONFields.decode(record.peek())
@@ -62,8 +62,8 @@ class PendingPasswords:
         item.claim(newest.record)
         return newest.data
 
-    def discard_rest(self) -> None:
-        """Mark the other entries as obsolete: their rotations were completed or superseded."""
+    def discard_unclaimed(self) -> None:
+        """Mark the unclaimed entries as obsolete: their rotations were completed or superseded."""
         self._mount.discard(*(entry.record for entries in self._entries.values() for entry in entries))
 
 
@@ -77,10 +77,10 @@ def read_static_passwords(item: Item, name: str, account: JSONFields, wal: Pendi
     def is_current(data: JSONFields) -> bool:
         return data.text("username") == username and data.time("last_vault_rotation") >= rotated_at
 
-    change = wal.take(item, name, is_current)
-    pending = change.text("new_password") or change.data("new_private_key").decode()
+    wal_data = wal.take(item, name, is_current)
+    pending_password = wal_data.text("new_password") or wal_data.data("new_private_key").decode()
     return Passwords(
         given=Account(username=username, password=password),
-        next="" if pending == password else pending,
+        next="" if pending_password == password else pending_password,
         changed_at=rotated_at or now,  # without a time, a role that skipped its first rotation would rotate at once
     )

@@ -30,7 +30,7 @@ from strongroom_node.takeover.items import Item
 from strongroom_storage.crypto.entropy import random_bytes
 
 _STATUSES: Final = ("valid", "deactivated", "revoked")
-_UNKNOWN_BINDING: Final = "unknown"
+_UNKNOWN_BINDING_ID: Final = "unknown"
 """OpenBao records that an account had an EAB, but not its ID."""
 
 
@@ -103,7 +103,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
         created=int(fields.time("account-created-date")),
         status=fields.choice("status", _STATUSES),
         contact=fields.texts("contact"),
-        binding=(JSONFields(binding).text("key-id") or _UNKNOWN_BINDING) if binding else "",
+        binding=(JSONFields(binding).text("key-id") or _UNKNOWN_BINDING_ID) if binding else "",
         last_not_after=int(fields.time("account-max-cert-expiry")),
         revoked=int(fields.time("account-revoked-date")),
     )

@@ -41,17 +41,24 @@ class _IssuerIndex:
         The mount has signed or verified each one, so an unambiguous key ID saves the cost of a signature check.
         """
         candidates = self._by_subject.get(certificate.issuer, [])
-        wanted = decode_authority_key_id(certificate.extensions)
-        matches = [issuer_id for issuer_id, key_id in candidates if wanted and key_id == wanted]
+        authority_key_id = decode_authority_key_id(certificate.extensions)
+        matches = [issuer_id for issuer_id, key_id in candidates if authority_key_id and key_id == authority_key_id]
         if len({self.by_id[issuer_id].ca_id for issuer_id in matches}) == 1:
             return matches[0]
-        return next((other for other, _ in candidates if certificate.is_signed_by(self.by_id[other].certificate)), "")
+        return next(
+            (
+                candidate_id
+                for candidate_id, _ in candidates
+                if certificate.is_signed_by(self.by_id[candidate_id].certificate)
+            ),
+            "",
+        )
 
 
 def convert_certificates(mount: SourceMount) -> None:
     """Convert the inventory, and store each revocation with a pending CRL entry.
 
-    Revocations are essential: without one of them, the CA would vouch for a revoked certificate again.
+    Revocations are essential: without one of them, the CA would report a revoked certificate as valid.
     """
     issuers = _IssuerIndex(mount)
     for record in mount.scan("certs/"):
@@ -72,11 +79,11 @@ def convert_certificates(mount: SourceMount) -> None:
 
 def _list_revoked_issuer(tx: Transaction, fields: JSONFields, issuers: _IssuerIndex) -> None:
     """List a revoked issuer on its parent's CRL, even if it is omitted. Vault needs no revocation record for that."""
-    if time := read_revocation_time(fields):
+    if revoked_at := read_revocation_time(fields):
         certificate = ParsedCertificate(parse_pem_blocks(fields.text("certificate"))[0].der)
         for parent_id, parent in issuers.by_id.items():
             if parent.certificate.key_info != certificate.key_info and certificate.is_signed_by(parent.certificate):
-                _put_revocation(tx, certificate, time, parent_id, issuers)
+                _put_revocation(tx, certificate, revoked_at, parent_id, issuers)
                 return
 
 
@@ -89,33 +96,33 @@ def _convert_revocation(item: Item, fields: JSONFields, issuers: _IssuerIndex) -
     """Convert a revocation, and return whether the mount has its issuer."""
     certificate = ParsedCertificate(fields.data("certificate_bytes"))
     seconds = fields.integer("revocation_time")
-    time = int(fields.time("revocation_time_utc")) or seconds
+    revoked_at = int(fields.time("revocation_time_utc")) or seconds
     issuer_id = fields.text("issuer_id")
     if issuer_id not in issuers.by_id:
         issuer_id = issuers.find_signer(certificate)
     if item.tx.get(CERTIFICATES + format_serial_key(certificate.serial_number)) is None:
         _put_certificate(item.tx, certificate, issuer_id)
-    _put_revocation(item.tx, certificate, time, issuer_id, issuers)
-    item.report_write_time(time)
+    _put_revocation(item.tx, certificate, revoked_at, issuer_id, issuers)
+    item.report_write_time(revoked_at)
     return bool(issuer_id)
 
 
 def _put_revocation(
-    tx: Transaction, certificate: ParsedCertificate, time: int, issuer_id: str, issuers: _IssuerIndex
+    tx: Transaction, certificate: ParsedCertificate, revoked_at: int, issuer_id: str, issuers: _IssuerIndex
 ) -> None:
     """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists one that has no issuer.
 
-    A serial number has one record. If another CA's revocation has it, only the CRL lists this one.
+    A serial number has one record. If another CA has revoked the same number, this revocation gets only a CRL entry.
     """
     serial = format_serial_key(certificate.serial_number)
     issuer = issuers.by_id.get(issuer_id)
     not_after = int(certificate.not_valid_after_utc.timestamp())
     if (packed := tx.get(REVOKED + serial)) is not None:
         if issuer is not None and issuer.ca_id != records.decode_revoked(packed).ca_id:
-            put_pending_entry(tx, issuer.ca_id, not_after, serial, encode_entry(certificate.serial_number, time))
+            put_pending_entry(tx, issuer.ca_id, not_after, serial, encode_entry(certificate.serial_number, revoked_at))
         return
     revocation = RevocationRecord(
-        ca_id=issuer.ca_id if issuer else "", time=time, not_after=not_after, issuer=issuer_id
+        ca_id=issuer.ca_id if issuer else "", time=revoked_at, not_after=not_after, issuer=issuer_id
     )
     if issuer is not None and issuer.certificate != certificate:  # a root is not on its own CRL
         record_revocation(tx, certificate.serial_number, revocation)
@@ -125,5 +132,5 @@ def _put_revocation(
         tx.put(DEFERRED_REVOCATIONS + serial, b"")
         if issuers.default is not None:
             put_pending_entry(
-                tx, issuers.default.ca_id, not_after, serial, encode_entry(certificate.serial_number, time)
+                tx, issuers.default.ca_id, not_after, serial, encode_entry(certificate.serial_number, revoked_at)
             )

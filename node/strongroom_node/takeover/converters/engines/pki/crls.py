@@ -29,7 +29,7 @@ from strongroom_node.takeover.records import Outcome, Record
 DER_BYTES_MAX: Final = 512 << 10
 """An old CRL is stored in one record, which may have 1 MiB. A larger one is signed again by the takeover."""
 
-_OBSOLETE: Final = ("crl", "crls/", "delta-crl", "delta-wal/", "unified-crls/", "unified-delta-wal/")
+_OBSOLETE_KEYS: Final = ("crl", "crls/", "delta-crl", "delta-wal/", "unified-crls/", "unified-delta-wal/")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ def convert_crls(mount: SourceMount) -> None:
     locations = _locate_crls(mount, engine)
     for ca_id in map_cas_to_issuers(engine):
         _convert_crl(mount, engine, ca_id, *locations.get(ca_id, (0, "")))
-    mount.discard(*_OBSOLETE)
+    mount.discard(*_OBSOLETE_KEYS)
 
 
 def _locate_crls(mount: SourceMount, engine: PKIEngine) -> dict[str, tuple[int, str]]:
@@ -86,43 +86,46 @@ def _read_crl(mount: SourceMount, key: str) -> _OldCRL | None:
 
 
 def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number: int, key: str) -> None:
-    complete = _read_crl(mount, key) if key else None
-    delta = _read_crl(mount, f"{key}-delta") if complete else None
-    old_crls = [crl for crl in (complete, delta) if crl]
-    highest = max((crl.number for crl in old_crls), default=0)
-    listed = _iter_pending_keys(mount, ca_id, complete.parsed) if complete else ()
+    complete_crl = _read_crl(mount, key) if key else None
+    delta_crl = _read_crl(mount, f"{key}-delta") if complete_crl else None
+    old_crls = [crl for crl in (complete_crl, delta_crl) if crl]
+    highest_number = max((crl.number for crl in old_crls), default=0)
+    listed_keys = _iter_pending_keys(mount, ca_id, complete_crl.parsed) if complete_crl else ()
     # The next number follows from those of the stored CRLs, so they must include the last one that was used.
-    if complete and highest >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
+    if complete_crl and highest_number >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
         head = CRLHead(
-            number=complete.number,
-            this_update=complete.this_update,
-            next_update=complete.next_update,
-            header=complete.der,
+            number=complete_crl.number,
+            this_update=complete_crl.this_update,
+            next_update=complete_crl.next_update,
+            header=complete_crl.der,
             trailer=b"",
         )
-        import_crl(engine, ca_id, head, listed)
-        if delta:
-            stored = DeltaCRL(
-                number=delta.number, this_update=delta.this_update, next_update=delta.next_update, list=delta.der
+        import_crl(engine, ca_id, head, listed_keys)
+        if delta_crl:
+            delta_record = DeltaCRL(
+                number=delta_crl.number,
+                this_update=delta_crl.this_update,
+                next_update=delta_crl.next_update,
+                list=delta_crl.der,
             )
             with mount.view.transaction() as tx:
-                tx.put(f"{CRLS}{ca_id}/delta", records.encode(stored))
+                tx.put(f"{CRLS}{ca_id}/delta", records.encode(delta_record))
         for crl in old_crls:
             mount.store.settle(crl.record.number, Outcome.CARRIED)
         return
     import_crl(
         engine,
         ca_id,
-        CRLHead(number=max(highest, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
-        listed,
+        CRLHead(number=max(highest_number, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
+        listed_keys,
     )
     revocation_signer = find_revocation_signer(engine, ca_id)
     if revocation_signer is not None and revocation_signer.signer.is_external:  # the conversion is offline
         mount.report_change("crl", "a CA has no CRL until its external key has signed one, a minute after the start")
     elif revocation_signer is not None:
         mount.conversion.run(publish_crl(engine, ca_id))
-    elif complete:
-        mount.omit("crl", "an old CRL cannot be stored, and no issuer of its CA may sign another", complete.record)
+    elif complete_crl:
+        mount.omit("crl", "an old CRL cannot be stored, and no issuer of its CA may sign another", complete_crl.record)
 
 
 def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevocationList) -> Iterator[str]:

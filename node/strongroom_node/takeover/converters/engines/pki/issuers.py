@@ -84,7 +84,7 @@ def convert_issuers(mount: SourceMount) -> None:
 def _convert_directory(
     mount: SourceMount, path: str, kind: str, convert_entry: Callable[[Item, str, JSONFields], None]
 ) -> None:
-    """Convert all keys or all issuers. If the default is omitted, no other takes its role."""
+    """Convert all keys or all issuers. If the default is omitted, the mount has no default."""
     default, follows_latest, names = "", False, dict[str, str]()
     if config := mount.get(path):
         with mount.item(path, is_essential=True) as item:
@@ -141,16 +141,16 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
     if key_id and (key is None or key.stored.public != encode_public_der(certificate.public_key())):
         item.report_change("it cannot sign, because its key is not carried")
         key_id = ""
-    revoked = read_revocation_time(fields)
+    revoked_at = read_revocation_time(fields)
     issuer = Issuer(
         certificate=certificate.der,
         key=key_id,
         manual_chain=fields.texts("manual_chain"),
-        usage=tuple(usage for usage in _read_usage(fields, certificate) if not (revoked and usage == ISSUING)),
+        usage=tuple(usage for usage in _read_usage(fields, certificate) if not (revoked_at and usage == ISSUING)),
         leaf_not_after_behavior=fields.choice("not_after_behavior", _LEAF_BEHAVIORS),
         revocation_signature_algorithm=_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
         addresses=read_urls(fields.object("aia_uris")) if fields.has("aia_uris") else None,
-        revoked=revoked,
+        revoked=revoked_at,
     )
     put_issuer(item.tx, issuer_id, issuer)
     item.report_write_time(fields.time("last_modified"))
@@ -159,8 +159,8 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
 
 def read_revocation_time(fields: JSONFields) -> int:
     """Return when an issuer was revoked, in Unix seconds, or 0 if it was not."""
-    time = fields.integer("revocation_time")
-    return (time or 1) if fields.boolean("revoked") else 0
+    revoked_at = fields.integer("revocation_time")
+    return (revoked_at or 1) if fields.boolean("revoked") else 0
 
 
 def _read_usage(fields: JSONFields, certificate: ParsedCertificate) -> list[str]:
@@ -189,10 +189,14 @@ def _complete_chains(mount: SourceMount, old_chains: dict[str, set[bytes]]) -> N
     names = load_directory(mount.view, ISSUER_DIRECTORY).names
     issuers: dict[str, LoadedIssuer] = {issuer_id: load_issuer(mount.view, issuer_id) for issuer_id in names}
     for issuer_id, issuer in issuers.items():
-        manual_chain = tuple(other for other in issuer.stored.manual_chain if other in names)
+        manual_chain = tuple(
+            chain_issuer_id for chain_issuer_id in issuer.stored.manual_chain if chain_issuer_id in names
+        )
         stored = msgspec.structs.replace(issuer.stored, manual_chain=manual_chain)
         with mount.view.transaction() as tx:
             put_issuer(tx, issuer_id, stored)
-        if old_chains.get(issuer_id, set()) - {issuers[other].stored.certificate for other in stored.effective_chain}:
+        if old_chains.get(issuer_id, set()) - {
+            issuers[chain_issuer_id].stored.certificate for chain_issuer_id in stored.effective_chain
+        }:
             reason = "its ca_chain is shorter, because it follows one path to a root; set manual_chain to add others"
             mount.report_change(f"issuer/{issuer_id}", reason)
