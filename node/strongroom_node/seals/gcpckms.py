@@ -43,7 +43,7 @@ ADDITIONAL_DATA: Final = b"strongroom seal"
 _NAME_PATTERN: Final = re.compile(r"[\w-][\w.:-]{0,99}", re.ASCII)
 _CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit: its checksum does not match"
 _REASONS: Final = {
-    "FAILED_PRECONDITION": "the key version is disabled or destroyed, or the key is not one for encryption",
+    "FAILED_PRECONDITION": "the key version is disabled or destroyed, or the key is not an encryption key",
     "NOT_FOUND": "there is no such key in this project and region",
     "PERMISSION_DENIED": "the credentials lack the permission, the key does not exist, or the API is not enabled",
 }

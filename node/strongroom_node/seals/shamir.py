@@ -49,7 +49,7 @@ class ShamirSeal:
 
     def _require_key(self) -> bytes:
         if self._key is None:
-            raise SealUnavailable("the unseal key is with its share holders")
+            raise SealUnavailable("the unseal key must be reconstructed from key shares")
         return self._key.reveal()
 
     def __repr__(self) -> str:

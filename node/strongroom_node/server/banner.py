@@ -61,8 +61,8 @@ def format_dev_banner(
         exports.append(f"    $ export VAULT_CACERT='{ca_file}'")
     return "\n".join(
         [
-            "WARNING! dev mode is enabled! Everything is kept in memory and lost at the end, the",
-            "server is unsealed from the start, and one key opens it.",
+            "WARNING! dev mode is enabled! All data is in memory and is lost at shutdown. The",
+            "server starts unsealed, and has a single unseal key.",
             "",
             *([f"The web UI is at {address}/ui/", ""] if has_ui else []),
             "For the command line:",

@@ -118,7 +118,7 @@ def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: 
     """Return the storage type of the stanza called `name`, and a configuration that uses it. Raises ConfigInvalid."""
     storage, cluster_addr = _decode_stanza(paths, name)
     if storage.type not in TRANSFERS:
-        raise ConfigInvalid(f'{name} "{storage.type}" is not available; there are {", ".join(sorted(TRANSFERS))}')
+        raise ConfigInvalid(f'{name} "{storage.type}" is not available; use one of {", ".join(sorted(TRANSFERS))}')
     if storage.type in {"file", "raft"} and not storage.path:
         raise ConfigInvalid(f"{name} has no path")
     if storage.type not in DATABASE_LOGINS or describe_missing_login(storage):  # two databases need two logins

@@ -16,20 +16,20 @@ _RETRYABLE_CODES: Final = frozenset({
     "TooManyRequestsException",
 })  # fmt: skip
 _REASONS: Final = {
-    "AccessDenied": "the credentials lack the right to it",
-    "AccessDeniedException": "the credentials lack the right to it",
+    "AccessDenied": "the credentials lack the permission",
+    "AccessDeniedException": "the credentials lack the permission",
     "DisabledException": "the key is disabled",
     "ExpiredToken": "the credentials have expired",
     "ExpiredTokenException": "the credentials have expired",
     "InvalidClientTokenId": "the credentials are not recognized",
-    "InvalidKeyUsageException": "the key is not one for encryption",
-    "InvalidSignatureException": "the secret key is wrong, or the clock of this machine",
+    "InvalidKeyUsageException": "the key is not an encryption key",
+    "InvalidSignatureException": "the secret key or this machine's clock is wrong",
     "KMSInvalidStateException": "the key is disabled or will be deleted",
     "NotFoundException": "there is no such key in this region",
     "UnrecognizedClientException": "the credentials are not recognized",
 }
 _TRANSPORT_ERRORS: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], type[SealError], str], ...]] = (
-    (exceptions.ParamValidationError, SealConfigInvalid, "kms_key_id or a role is not in a form that AWS knows"),
+    (exceptions.ParamValidationError, SealConfigInvalid, "kms_key_id or a role has a format that AWS does not accept"),
     (exceptions.ProfileNotFound, SealRefused, "shared_creds_profile is not in the AWS files"),
     (
         (exceptions.NoCredentialsError, exceptions.PartialCredentialsError),

@@ -75,7 +75,7 @@ class TransitClient:
                 if response.status in _REDIRECT_STATUSES:  # e.g. standby to active; followed once, with the same scheme
                     target = response.headers.get("location", "")
                     if not target.startswith(url.partition("://")[0] + "://"):
-                        raise SealUnavailable("a redirect of the server leads elsewhere")
+                        raise SealUnavailable("a redirect must be an absolute URL with the same scheme")
                     response = await self._send(target, body)
         except TimeoutError:
             raise SealUnavailable(f"no response in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None

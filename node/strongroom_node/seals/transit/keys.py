@@ -43,7 +43,7 @@ class TransitKeyService:
         except UnicodeDecodeError:
             ciphertext = ""
         if _CIPHERTEXT.match(ciphertext) is None:
-            raise UnwrapFailed("the wrapped key is not of a transit engine")
+            raise UnwrapFailed("the wrapped key is not a transit ciphertext")
         try:
             response = await self._client.post(self._settings.path("decrypt"), {"ciphertext": ciphertext})
         except TransitRequestRejected as error:

@@ -41,7 +41,7 @@ def read_settings(stanza: SealStanza) -> TransitSettings:
     token, namespace = stanza.get_string("token"), stanza.get_string("namespace").strip("/")
     for name, value in (("token", token), ("namespace", namespace)):
         if not value.isascii() or not value.isprintable():  # both are sent as HTTP headers
-            raise stanza.build_error(f"{name} has characters that it cannot have")
+            raise stanza.build_error(f"{name} must be printable ASCII")
     return TransitSettings(
         address=address,
         mount_path=mount_path,

@@ -18,11 +18,11 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "storage": (machine.check_storage, "its directory is usable"),
     "log": (machine.check_log_directories, "the log directories are writable"),
     "audit": (machine.check_audit_stanzas, "the files of audit stanzas are writable"),
-    "listener": (network.check_listeners, "addresses are free, and certificates are good"),
+    "listener": (network.check_listeners, "addresses are free, and certificates are valid"),
     "tls": (key_exchange.check_key_exchange, ""),
     "address": (network.check_addresses, "the advertised addresses are usable"),
     "member": (external.check_retry_join_targets, "the retry_join nodes are reachable"),
-    "database": (external.check_database, "it lets this node in, if the storage needs one"),
+    "database": (external.check_database, "it accepts connections, if the storage needs one"),
     "seal": (external.check_seal, "it works"),
 }
 """Each check and its success message, keyed by the name that `-skip` takes."""
@@ -33,10 +33,10 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], skipped: Collecti
     try:
         plan = load_server_plan(ServerOptions(config_paths=tuple(paths)), environ)
     except ConfigInvalid as error:
-        findings = [failure("configuration", str(error), "Correct this place. No server starts with it.")]
+        findings = [failure("configuration", str(error), "Correct this error. It prevents the server from starting.")]
         return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]
     findings = [warning("configuration", str(notice)) for notice in plan.loaded.notices]
-    findings = findings or [Finding("configuration", FindingStatus.SUCCESS, "everything in it has a meaning")]
+    findings = findings or [Finding("configuration", FindingStatus.SUCCESS, "all settings are recognized")]
     if plan.config.initialize and "initialize" not in skipped:
         findings.append(self_init.check_initialize(plan.config, environ))
     for name, (check, success_message) in CHECKS.items():

@@ -29,7 +29,7 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
     try:
         targets = build_join_targets(raft)
     except ConfigInvalid as error:
-        yield failure("member", str(error), "Correct the file that is named.")
+        yield failure("member", str(error), "Correct the file in this message.")
         return
     for target in targets:
         address = target.api_address
@@ -57,7 +57,7 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
         yield failure("database", str(error), f"Start it, or correct the storage stanza. Its user needs {grants}.")
         return
     for risk in risks:
-        yield warning("database", risk, "Change the setting that is named.")
+        yield warning("database", risk, "Change this database setting.")
 
 
 async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:

@@ -69,7 +69,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         try:
             require_own_data(directory, raft.node_id)
         except ConfigInvalid as error:
-            yield failure("storage", str(error), "See whether this is the configuration of another machine.")
+            yield failure("storage", str(error), "Check whether this is another node's configuration.")
     disk = shutil.disk_usage(ancestor)
     if disk.free < compute_reserve(disk.total) + RESERVE_BYTES:
         text = f"only {disk.free >> 20} MiB are free at {ancestor}, so writes will soon be rejected"

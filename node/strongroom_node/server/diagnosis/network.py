@@ -47,10 +47,10 @@ def _check_bind(address: str) -> Iterator[Finding]:
             bound_socket.close()
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
-            repair = f"Nothing, if this server is running now. Else see who it is: ss -ltnp 'sport = :{port}'"
+            repair = f"Expected if this server is running. Otherwise find the process: ss -ltnp 'sport = :{port}'"
             yield warning(component, "the address is already in use", repair)
         else:
-            text = f"nothing can listen there: {error.strerror}"
+            text = f"the address cannot be bound: {error.strerror}"
             yield failure(component, text, "Use a local address, and a port that the server's user may bind.")
 
 
@@ -62,16 +62,16 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
             create_tls_context(settings)
         certificate = x509.load_pem_x509_certificates(Path(listener.tls_cert_file).read_bytes())[0]
     except (TLSInvalid, OSError, ValueError) as error:
-        yield failure(component, str(error), "Put the right files there, readable by the user of the server.")
+        yield failure(component, str(error), "Install a valid certificate and key that the server's user can read.")
         return
     now, not_after = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
     repair = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
         repair = "Start the server and unseal it: it requests a new one automatically."
     if not_after <= now:
-        yield failure(component, f"its certificate expired on {not_after:%Y-%m-%d}, so that no client connects", repair)
+        yield failure(component, f"its certificate expired on {not_after:%Y-%m-%d}, so clients cannot connect", repair)
     elif certificate.not_valid_before_utc > now:
-        text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC only"
+        text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
         yield failure(component, text, "Check the clock of this machine: timedatectl")
     elif not_after <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
         yield warning(component, f"its certificate expires on {not_after:%Y-%m-%d}", repair)
@@ -112,9 +112,9 @@ def check_addresses(config: ServerConfig) -> Iterator[Finding]:
             continue
         repair = f"Set {name} to the address at which other machines reach this node."
         if not address:
-            yield warning("address", f"{name} is not set, and other nodes cannot guess it", repair)
+            yield warning("address", f"{name} is not set, and other nodes need it", repair)
         elif _parse_host(address) in WILDCARDS:
-            yield warning("address", f"{name} is {address}, which is no address that anybody can call", repair)
+            yield warning("address", f"{name} is {address}, which clients cannot connect to", repair)
     if not is_standalone:
         yield from _check_cluster_port(config)
     if config.api_addr.startswith("http://") and has_tls:
@@ -140,7 +140,7 @@ def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
         address = extract_dial_address(config.cluster_addr).rpartition(":")[0]
         yield warning("address", text, f'Set cluster_addr = "https://{address}:{port}".')
     elif advertised_port != port:
-        text = f"cluster_addr sends other nodes to port {advertised_port}, and this node awaits them at {port}"
+        text = f"cluster_addr sends other nodes to port {advertised_port}, but this node listens on {port}"
         setting = f'cluster_address = "{host}:{advertised_port}"'
-        repair = f"Unless something forwards the one to the other: {setting} in the listener."
+        repair = f"Unless that port is forwarded, set {setting} in the listener."
         yield warning("address", text, repair)

@@ -19,4 +19,4 @@ def check_initialize(config: ServerConfig, environ: Mapping[str, str]) -> Findin
     targets = build_join_targets(config.storage.raft if config.storage is not None else None)
     if any(target.discovery for target in targets):
         return warning("initialize", f"this node can only join: {DISCOVERY_REASON}")
-    return Finding("initialize", FindingStatus.SUCCESS, "its variables and files are there")
+    return Finding("initialize", FindingStatus.SUCCESS, "its variables and files exist")

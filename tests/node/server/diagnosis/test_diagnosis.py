@@ -131,7 +131,7 @@ def break_seal(installation):
         (mismatch_key, "failure", "listener", "does not belong to the certificate", "files"),
         (put_file_in_place_of_directory, "failure", "storage", "is a file, not a directory", "another path"),
         (use_data_of_another_node, "failure", "storage", 'has the data of the node "one"', "another machine"),
-        (advertise_wildcard_address, "warning", "address", "no address that anybody can call", "Set api_addr"),
+        (advertise_wildcard_address, "warning", "address", "which clients cannot connect to", "Set api_addr"),
         (use_missing_log_directory, "failure", "log", "nowhere does not exist", "install -d"),
         (join_unreachable_member, "warning", "member", "Connection refused", "Start that node"),
         (break_seal, "failure", "seal", '"transit" does not work', "its KMS"),

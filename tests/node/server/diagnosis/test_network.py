@@ -11,7 +11,7 @@ from strongroom_node.server.diagnosis.network import check_addresses
 @pytest.mark.parametrize("address", ["https://[::1", "https://one:port", "https://:8200", "https://0.0.0.0:8200"])
 def test_unusable_api_addr_is_reported(address):
     (finding,) = check_addresses(ServerConfig(api_addr=address, cluster_addr="one:8201"))
-    assert finding.text == f"api_addr is {address}, which is no address that anybody can call"
+    assert finding.text == f"api_addr is {address}, which clients cannot connect to"
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ def test_cluster_addr_with_another_port_than_the_listener_is_reported(cluster_ad
     if ports is None:
         assert texts == []
     else:
-        assert texts == [f"cluster_addr sends other nodes to port {ports[0]}, and this node awaits them at {ports[1]}"]
+        assert texts == [f"cluster_addr sends other nodes to port {ports[0]}, but this node listens on {ports[1]}"]
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from strongroom_node.takeover.context import SourceMount, SourceNamespace
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.report import escape_path
 
-TOKENS: Final = "tokens that end"
+TOKENS: Final = "tokens that stop working"
 LEASES: Final = "leases that will not be revoked"
 
 _REASONS_MAX: Final = 8

@@ -71,7 +71,7 @@ def test_omitted_mount_has_one_entry_that_counts_its_leases_and_tokens(tmp_path)
     report = plan(storage, tmp_path)
     lost = "(leases that will not be revoked: 1)"
     assert list_reasons(report) == {
-        "auth/oci/": "the type oci is not supported (tokens that end: 1)",
+        "auth/oci/": "the type oci is not supported (tokens that stop working: 1)",
         "alicloud/": "the type alicloud is not supported (leases that will not be revoked: 2)",
         "sys/leases/lookup/": f"its mount does not exist {lost}",
         "sys/leases/lookup/kv/": f"leases of this mount type are not supported {lost}",

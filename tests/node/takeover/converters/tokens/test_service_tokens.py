@@ -71,7 +71,7 @@ async def test_token_with_an_unsupported_restriction_is_omitted_with_its_descend
         assert lookup(node, member)
     reasons = list_reasons(node.report)
     assert list(reasons) == [LOST, "tenant/" + LOST]
-    assert "its parent is omitted (tokens that end: 2)" in reasons["tenant/" + LOST]
+    assert "its parent is omitted (tokens that stop working: 2)" in reasons["tenant/" + LOST]
     assert "hvs." not in str(node.report)
 
 
