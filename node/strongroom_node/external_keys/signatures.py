@@ -57,7 +57,9 @@ def build_signing_input(public_key: ExternalPublicKey, data: bytes, scheme: Sign
 
 def verify_signature(signing_input: SigningInput, signature: bytes) -> None:
     """Raise InvalidSignature unless the signature is the pinned key's, in exactly the requested scheme."""
-    key, algorithm, salt_bytes = signing_input.public_key, signing_input.hash, signing_input.pss_salt_bytes
+    key = signing_input.public_key
+    algorithm = signing_input.hash
+    salt_bytes = signing_input.pss_salt_bytes
     if not isinstance(key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey):
         key.verify(signature, signing_input.message or b"")
         return

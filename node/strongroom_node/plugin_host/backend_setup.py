@@ -57,7 +57,8 @@ async def set_up_backend(instance: PluginInstance, callbacks: Callbacks, config:
 
 async def identify_plugin(instance: PluginInstance, callbacks: Callbacks) -> tuple[str, str]:
     """Return a plugin's kind and the version that it reports, if any. The plugin gets no storage."""
-    kind, version = instance.binary.kind, ""
+    kind = instance.binary.kind
+    version = ""
     if kind == "database":
         await instance.call("/dbplugin.v5.Database/Type", Empty(), Empty)
     else:

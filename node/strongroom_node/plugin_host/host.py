@@ -191,7 +191,8 @@ class PluginHost:
                 await instance.process.stop()
 
     def _remove_process(self, process: "PluginProcess") -> None:
-        usage, now = self._processes.pop(process), time.monotonic()
+        usage = self._processes.pop(process)
+        now = time.monotonic()
         if usage.term is None or usage.connected_at is None:
             return
         if not process.has_crashed:

@@ -45,7 +45,8 @@ class PluginLog:
     async def relay(self, stream: str, chunk: bytes) -> None:
         """Log the complete lines of a chunk of output. Lines beyond the rate are dropped, with one warning a second."""
         if (second := int(time.monotonic())) != self._second:
-            self._second, self._line_count = second, 0
+            self._second = second
+            self._line_count = 0
         pending = self._partial_lines.get(stream, b"") + chunk
         complete_lines, _, partial_line = pending.rpartition(b"\n")
         self._partial_lines[stream] = partial_line[:LINE_BYTES_MAX]

@@ -74,7 +74,8 @@ class PluginProcess:
             with ExitStack() as resources, ExitStack() as child_ends:
                 self._directory = os.path.realpath(tempfile.mkdtemp(prefix="plugin-", dir=tmpdir or None))
                 resources.callback(shutil.rmtree, self._directory, ignore_errors=True)
-                sockets, child_sockets = [], []
+                sockets = []
+                child_sockets = []
                 for _ in range(3):
                     node_end, child_end = socket.socketpair()
                     node_end.setblocking(False)
@@ -99,7 +100,8 @@ class PluginProcess:
 
     async def connect(self) -> None:
         """Complete the handshake. Raises PluginUnavailable, after which the caller stops the process."""
-        name, certificate = self.binary.name, self._credentials.certificate
+        name = self.binary.name
+        certificate = self._credentials.certificate
         environment = handshake.build_environment(self.binary, os.environ, self._directory, certificate)
         # The environment may hold secrets, so it does not go into the supervisor's command line.
         command = msgspec.json.encode([[self.binary.command, *self.binary.args], environment]) + b"\n"
@@ -135,7 +137,8 @@ class PluginProcess:
     # --- output
 
     async def _read_stdout(self, command: bytes) -> None:
-        loop, output = asyncio.get_running_loop(), b""
+        loop = asyncio.get_running_loop()
+        output = b""
         with suppress(OSError):
             await loop.sock_sendall(self._control_socket, command)
             while b"\n" not in output and len(output) < _HANDSHAKE_BYTES_MAX:
@@ -203,7 +206,8 @@ class PluginProcess:
     async def serve_callbacks(self, callbacks: Callbacks) -> int:
         """Serve callbacks on a new socket, and return its ID at the plugin's broker. Raises PluginUnavailable."""
         service_id = next(self._service_ids)
-        address, server = f"{self._directory}/{service_id}.sock", CallbackServer(callbacks)
+        address = f"{self._directory}/{service_id}.sock"
+        server = CallbackServer(callbacks)
         try:
             # An empty context, because every callback would inherit that of the current request.
             await asyncio.create_task(server.start(address, self._server_tls), context=Context())
@@ -235,7 +239,8 @@ class PluginProcess:
 
     async def stop(self) -> None:
         """Shut the plugin down, kill it if it does not exit, and wait for that. Idempotent."""
-        was_running, self.is_running = self.is_running, False
+        was_running = self.is_running
+        self.is_running = False
         self._is_stopping |= was_running or self._channel is None  # a process that has failed still counts as crashed
         try:
             if was_running and self._channel is not None:
@@ -262,7 +267,8 @@ class PluginProcess:
                 os.killpg(self._supervisor.pid, signal.SIGKILL)
 
     async def _release_after_exit(self) -> None:
-        loop, exit_code = asyncio.get_running_loop(), b""
+        loop = asyncio.get_running_loop()
+        exit_code = b""
         try:
             with suppress(OSError):
                 exit_code = await loop.sock_recv(self._control_socket, 16)

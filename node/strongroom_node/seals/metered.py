@@ -53,7 +53,8 @@ class MeteredSeal:
 
     @contextmanager
     def _measure_call(self, operation: str) -> Iterator[None]:
-        started_at, is_failed = self._clock(), True
+        started_at = self._clock()
+        is_failed = True
         try:
             yield
             is_failed = False

@@ -90,7 +90,8 @@ def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
     stanza = SealStanza("static", settings)
     current_id = stanza.require_string("current_key_id")
     keys = {current_id: read_key("current_key", stanza.require_string("current_key"))}
-    previous_id, previous_key = stanza.get_string("previous_key_id"), stanza.get_string("previous_key")
+    previous_id = stanza.get_string("previous_key_id")
+    previous_key = stanza.get_string("previous_key")
     if bool(previous_id) != bool(previous_key):
         raise stanza.build_error("previous_key and previous_key_id belong together")
     if previous_id:

@@ -78,7 +78,8 @@ def create_bootstrap_certificate(config: ListenerConfig) -> None:
     path = Path(config.tls_cert_file)
     if not config.tls_pki_path or config.tls_disable or load_stored_certificate(path) is not None:
         return
-    key, subject = ec.generate_private_key(ec.SECP256R1()), _build_subject(config.tls_pki_names)
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = _build_subject(config.tls_pki_names)
     builder = create_certificate_builder(
         subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False
     ).add_extension(x509.SubjectAlternativeName(_build_sans(config.tls_pki_names)), critical=False)

@@ -89,7 +89,9 @@ class ServerNode:
         `root_token` is set only for a dev server, and `evaluator` only if there are `initialize` stanzas.
         """
         self._evaluator = evaluator
-        self.options, self.plan, self._log = options, plan, log
+        self.options = options
+        self.plan = plan
+        self._log = log
         self.config: ServerConfig = plan.config
         check_audit_files(self.config)
         self.failure: BaseException | None = None
@@ -260,7 +262,8 @@ class ServerNode:
     @property
     def address(self) -> str:
         """Return the API address for local clients, with the port actually bound if port 0 was configured."""
-        listener, api_addr = self.listeners[0], self.config.api_addr
+        listener = self.listeners[0]
+        api_addr = self.config.api_addr
         if listener.settings.path is not None or (api_addr and self.config.listeners[0].port):
             return api_addr
         scheme = "http" if listener.settings.tls is None else "https"

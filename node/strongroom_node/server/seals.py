@@ -42,7 +42,8 @@ class SealReloader:
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""
-        seal_manager, stanza = self._seal_manager, _find_active_seal_stanza(stanzas)
+        seal_manager = self._seal_manager
+        stanza = _find_active_seal_stanza(stanzas)
         self._stanzas = [entry for entry in self._stanzas if entry[0] is seal_manager.key_store.seal]
         seal_manager.stage_seal(None)
         if any(stanza == known_stanza for _, known_stanza in self._stanzas):

@@ -120,7 +120,8 @@ async def _check_initialize_stanzas(plan: ServerPlan) -> "ValueEvaluator | None"
 async def start_unless_stopped(node: ServerNode) -> str | None:
     """Start the node. Return None if a signal stops it before it is ready, such as while it waits for a KMS."""
     loop = asyncio.get_running_loop()
-    start_task, stop_task = loop.create_task(node.start()), loop.create_task(node.ended.wait())
+    start_task = loop.create_task(node.start())
+    stop_task = loop.create_task(node.ended.wait())
     try:
         await asyncio.wait((start_task, stop_task), return_when=asyncio.FIRST_COMPLETED)
         return await start_task if start_task.done() else None

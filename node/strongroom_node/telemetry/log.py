@@ -67,7 +67,8 @@ class _NamedLog:
     __slots__ = ("log", "name")
 
     def __init__(self, log: "ServerLog", name: str) -> None:
-        self.log, self.name = log, name
+        self.log = log
+        self.name = name
 
 
 class _Logger(structlog.BoundLoggerBase):
@@ -195,7 +196,8 @@ class ServerLog:
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a message to every output and listener whose threshold it meets. Never raises."""
-        entry, level_number = LogMessage(self._now(), level, name, event, fields), LEVELS[level]
+        entry = LogMessage(self._now(), level, name, event, fields)
+        level_number = LEVELS[level]
         for subscriber, threshold in tuple(self._subscribers.items()):
             if level_number >= threshold:
                 subscriber(entry)

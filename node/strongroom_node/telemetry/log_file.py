@@ -32,7 +32,9 @@ class LogFile:
     ) -> None:
         """Open the file. Raises OSError."""
         self.path = path
-        self._bytes_max, self._seconds_max, self._files_max = bytes_max, seconds_max, files_max
+        self._bytes_max = bytes_max
+        self._seconds_max = seconds_max
+        self._files_max = files_max
         self._now = now
         self._file = -1
         self._size = 0

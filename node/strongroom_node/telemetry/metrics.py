@@ -294,10 +294,12 @@ class Metrics:
 
     def _is_allowed(self, name: str) -> bool:
         """Apply the prefix filters to a name. The longest matching prefix wins."""
-        longest_match, allowed = -1, self.settings.allows_by_default
+        longest_match = -1
+        allowed = self.settings.allows_by_default
         for rule in self.settings.filters:
             if len(rule) > longest_match and name.startswith(rule[1:]):
-                longest_match, allowed = len(rule), rule.startswith("+")
+                longest_match = len(rule)
+                allowed = rule.startswith("+")
         return allowed
 
 

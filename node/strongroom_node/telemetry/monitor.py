@@ -26,7 +26,10 @@ class LogStream:
         self, log: ServerLog, level: str, render: Callable[[LogMessage], str], on_change: Callable[[], None]
     ) -> None:
         """Set up the stream. Buffering starts only when the first chunk is requested."""
-        self._log, self._level, self._render, self._on_change = log, level, render, on_change
+        self._log = log
+        self._level = level
+        self._render = render
+        self._on_change = on_change
         self._lines: deque[str] = deque()
         self._dropped_lines = 0
         self._line_available = asyncio.Event()

@@ -56,7 +56,8 @@ def profile_cpu(seconds: float, stop_event: threading.Event) -> Profile:
     sample_counts: Counter[Stack] = Counter()
     cpu_nanoseconds: Counter[Stack] = Counter()
     previous_cpu_times: dict[int, int] = {}
-    started_at, own_thread = time.monotonic_ns(), threading.get_ident()
+    started_at = time.monotonic_ns()
+    own_thread = threading.get_ident()
     while time.monotonic_ns() < started_at + seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
         for thread, frame in _get_thread_frames().items():
             cpu_time = _read_cpu_time(thread)

@@ -56,11 +56,9 @@ class _BaseCounter:
 
     def tick(self) -> None:
         """Close the current interval."""
-        self._last_interval, self._interval_start, self._has_ticked = (
-            self.value - self._interval_start,
-            self.value,
-            True,
-        )
+        self._last_interval = self.value - self._interval_start
+        self._interval_start = self.value
+        self._has_ticked = True
 
     @property
     def interval(self) -> IntervalStats:
@@ -121,11 +119,9 @@ class _BaseSummary:
     def tick(self) -> None:
         """Close the current interval."""
         self._last_interval = self._compute_interval()
-        self._previous_interval_start, self._interval_start, self._interval_start_total = (
-            self._interval_start,
-            self.count,
-            self.total,
-        )
+        self._previous_interval_start = self._interval_start
+        self._interval_start = self.count
+        self._interval_start_total = self.total
 
     @property
     def interval(self) -> IntervalStats:
@@ -212,7 +208,8 @@ class BoundedSeries(Generic[K, S]):
     __slots__ = ("_create_series", "_limit", "by_key", "rejected_count")
 
     def __init__(self, create_series: Callable[[], S], limit: int) -> None:
-        self._create_series, self._limit = create_series, limit
+        self._create_series = create_series
+        self._limit = limit
         self.by_key: dict[K, S] = {}
         self.rejected_count = 0
 

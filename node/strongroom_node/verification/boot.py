@@ -46,7 +46,8 @@ async def _reject_as_standby(*_arguments: object) -> NoReturn:
 async def _boot(
     barrier: Barrier, namespace_ids: list[str], verdict: Verdict, on_progress: Callable[[str, float], None]
 ) -> None:
-    host, config = HostServices(), CoreConfig()
+    host = HostServices()
+    config = CoreConfig()
     audit = AuditManager(barrier, None, dict, _reject_as_standby, time.time, host.audit_rules).broker
     services = NodeServices(
         barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_as_standby
@@ -98,7 +99,9 @@ async def _sample_mount(components: Components, mount: Mount) -> int:
 
 async def _sample_collection(route: Route, collection: str) -> int:
     """List a collection depth first, read its first entries, and return the number of reads."""
-    reads, entries, pending = 0, 0, [""]
+    reads = 0
+    entries = 0
+    pending = [""]
     while pending and entries < SAMPLE_ENTRIES:
         name = pending.pop()
         if not name or name.endswith("/"):
@@ -122,7 +125,9 @@ async def _send_request(route: Route, operation: Operation, relative: str) -> di
     if handler is None or declaration.side_effects:
         return None
     request = Request(operation, route.mount.path + relative, {}, id="verify", query={})
-    request.declaration, request.fields, request.page_limit = declaration, dict(captures), SAMPLE_ENTRIES
+    request.declaration = declaration
+    request.fields = dict(captures)
+    request.page_limit = SAMPLE_ENTRIES
     if operation is Operation.LIST:
         request.fields["limit"] = SAMPLE_ENTRIES
     try:

@@ -98,7 +98,8 @@ def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callabl
 
 def _read_stored_root_key(barrier: Barrier) -> StoredRootKey:
     try:
-        config, wrapped = codec.unpack(barrier.get_plain(SEAL_CONFIG_PATH) or b""), barrier.get_plain(ROOT_KEY_PATH)
+        config = codec.unpack(barrier.get_plain(SEAL_CONFIG_PATH) or b"")
+        wrapped = barrier.get_plain(ROOT_KEY_PATH)
     except (CodecInvalid, FrameInvalid):
         config = wrapped = None
     seal_type = config.get("type") if isinstance(config, dict) else None

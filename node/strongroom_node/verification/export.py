@@ -49,7 +49,8 @@ def _find_namespace_id(store: ScratchStore, path: str) -> str:
 
 def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[ExportedPart]:
     """Yield the record of each secret, followed by the data of its versions."""
-    start, is_folder = (prefix + METADATA + name).encode(), not name or name.endswith("/")
+    start = (prefix + METADATA + name).encode()
+    is_folder = not name or name.endswith("/")
     try:
         for key, record in store.scan(start):
             if not is_folder and key != start:

@@ -69,11 +69,14 @@ class AWSKeyClient:
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
         """Sign the digest, or with Ed25519 the message."""
         if isinstance(signing_input.public_key, ed25519.Ed25519PublicKey):
-            algorithm, message, kind = "ED25519_SHA_512", signing_input.message or b"", "RAW"
+            algorithm = "ED25519_SHA_512"
+            message = signing_input.message or b""
+            kind = "RAW"
         else:
             padding = "RSASSA_PKCS1_V1_5" if signing_input.pss_salt_bytes is None else "RSASSA_PSS"
             algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_cloud_hash_bits()}"
-            message, kind = signing_input.digest, "DIGEST"
+            message = signing_input.digest
+            kind = "DIGEST"
         parameters = {"Message": encode_base64(message), "MessageType": kind, "SigningAlgorithm": algorithm}
         return _decode_field(await self._call("Sign", key, **parameters), "Signature")
 

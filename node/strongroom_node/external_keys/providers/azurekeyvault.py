@@ -88,7 +88,8 @@ class AzureKeyClient:
         return f"{self._url}/keys/{quote_segment(key['key_name'])}/{quote_segment(key['version'])}"
 
     async def _use_key(self, key: Settings, verb: str, algorithm: str, value: bytes) -> bytes:
-        url, body = f"{self._build_url(key)}/{verb}", {"alg": algorithm, "value": encode_base64url(value)}
+        url = f"{self._build_url(key)}/{verb}"
+        body = {"alg": algorithm, "value": encode_base64url(value)}
         response = await self._client.call_key_vault("POST", url, operation=verb, json=body, is_idempotent=True)
         return _decode_field(response, "value")
 

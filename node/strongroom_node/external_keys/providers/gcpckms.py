@@ -26,7 +26,9 @@ class CloudKMSKeyClient:
         if not settings["credentials"]:
             context.system.require_host_identity("set credentials to a service account's key")
         credentials = parse_key_file(settings["credentials"]) if settings["credentials"] else None
-        project, region, key_ring = settings["project"], settings["region"], settings["key_ring"]
+        project = settings["project"]
+        region = settings["region"]
+        key_ring = settings["key_ring"]
         self._ring_url = build_api_url(KMS, "projects", project, "locations", region, "keyRings", key_ring)
         self._gcp = GCPClient(lambda: credentials, require_host_identity=context.system.require_host_identity)
 

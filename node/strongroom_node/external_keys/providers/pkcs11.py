@@ -167,7 +167,8 @@ def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes
 def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
     target = _find_key(session, key)
     if target.key_type == KeyType.RSA:
-        public_key, parameter = _find_public_key(session, target), _build_oaep_parameter(key, associated_data)
+        public_key = _find_public_key(session, target)
+        parameter = _build_oaep_parameter(key, associated_data)
         return _run_operation(public_key, "encrypt", key, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
     nonce = random_bytes(_NONCE_BYTES)
     return nonce + _run_operation(

@@ -34,7 +34,8 @@ class MountCallbacks:
 
     def declare(self) -> Callbacks:
         """Return the gRPC methods that the backend may call."""
-        system, mount = self._system, self._mount
+        system = self._system
+        mount = self._mount
         return {
             "/pb.Storage/Get": (TextMessage, self._get),
             "/pb.Storage/List": (TextMessage, lambda prefix: self._list(messages.ListPageArgs(prefix.value))),
@@ -123,7 +124,8 @@ class MountCallbacks:
         )
 
     async def _list_groups(self, entity_id: TextMessage) -> messages.GroupsReply:
-        info, namespace_id = self._get_entity_info(entity_id.value), self._system.namespace.id
+        info = self._get_entity_info(entity_id.value)
+        namespace_id = self._system.namespace.id
         groups = () if info is None else info["groups"]
         return messages.GroupsReply(
             [messages.PluginGroup(group["id"], group["name"], group["metadata"], namespace_id) for group in groups]

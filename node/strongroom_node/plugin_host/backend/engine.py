@@ -126,7 +126,8 @@ class PluginEngine(Engine):
             return self._backend
 
     async def _set_up(self, instance: PluginInstance) -> _Backend:
-        mount, callbacks = self.mount, MountCallbacks(self, is_alive=lambda: instance.is_alive)
+        mount = self.mount
+        callbacks = MountCallbacks(self, is_alive=lambda: instance.is_alive)
         methods = {**build_node_callbacks(self._host.describe_cluster), **callbacks.declare()}
         config = {
             **(mount.options or {}),

@@ -43,7 +43,8 @@ def select_declaration(relative: str, *, sudo_paths: Iterable[str], unauthentica
 def matches_special_path(pattern: str, relative: str) -> bool:
     """Return whether a path matches a pattern, in which `+` is any one segment and a final `*` is any suffix."""
     is_prefix = pattern.endswith("*")
-    pattern_segments, segments = pattern.removesuffix("*").split("/"), relative.split("/")
+    pattern_segments = pattern.removesuffix("*").split("/")
+    segments = relative.split("/")
     if len(segments) < len(pattern_segments) or (len(segments) > len(pattern_segments) and not is_prefix):
         return False
     if is_prefix and segments[len(pattern_segments) - 1].startswith(pattern_segments[-1]):

@@ -73,7 +73,8 @@ def _describe_connection(request: Request) -> messages.ClientConnection:
 
 def build_lease_request(mount: Mount, request: Request) -> PluginRequest:
     """Build the renewal or the revocation of a secret."""
-    internal, terms = dict(request.secret_data), request.lease or LeaseTerms()
+    internal = dict(request.secret_data)
+    terms = request.lease or LeaseTerms()
     message = build_mount_request(mount, request.operation, request.relative, internal.pop(RESPONSE_DATA_KEY, "{}"))
     options = messages.LeaseOptions(
         ttl=int(terms.ttl * NANOSECONDS),

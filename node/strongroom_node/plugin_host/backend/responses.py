@@ -110,7 +110,9 @@ def build_response(
 
 
 def _build_raw_response(name: str, data: dict[str, Any]) -> EncodedResponse:
-    status, content_type, text = data["http_status_code"], data.get("http_content_type", ""), data.get("http_raw_body")
+    status = data["http_status_code"]
+    content_type = data.get("http_content_type", "")
+    text = data.get("http_raw_body")
     if not isinstance(status, int) or not 200 <= status <= 599:
         raise PluginFailed(name, "its http_status_code is invalid")
     if not isinstance(content_type, str) or not _HEADER_VALUE.fullmatch(content_type):
@@ -127,7 +129,8 @@ def _build_raw_response(name: str, data: dict[str, Any]) -> EncodedResponse:
 
 def require_key_list(name: str, data: dict[str, Any] | None) -> None:
     """Raise PluginFailed unless the data of a list response has the form that the pipeline truncates."""
-    keys, key_info = (data or {}).get("keys") or [], (data or {}).get("key_info") or {}
+    keys = (data or {}).get("keys") or []
+    key_info = (data or {}).get("key_info") or {}
     if not (isinstance(keys, list) and isinstance(key_info, dict) and all(isinstance(key, str) for key in keys)):
         raise PluginFailed(name, "its keys are not a list of strings")
 
@@ -167,7 +170,8 @@ def build_login(name: str, auth: messages.PluginAuth) -> Login:
     """Convert a login. The entity follows from the alias alone, whatever entity ID the plugin has set."""
     if auth.alias is not None and not auth.alias.name:
         raise PluginFailed(name, "missing name in alias")
-    alias, groups = auth.alias or messages.PluginAlias(), list_group_names(auth)
+    alias = auth.alias or messages.PluginAlias()
+    groups = list_group_names(auth)
     internal = {"alias": alias.name, "alias_metadata": alias.metadata, "groups": groups}
     return Login(
         records=(),

@@ -20,7 +20,8 @@ _DOMAIN: Final = re.compile(r"[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63}){1,8}")
 def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     """Create the seal from its stanza, without calling Azure. Raises SealConfigInvalid."""
     stanza = SealStanza(KIND, settings)
-    vault_name, key_name = _read_name(stanza, "vault_name"), _read_name(stanza, "key_name")
+    vault_name = _read_name(stanza, "vault_name")
+    key_name = _read_name(stanza, "key_name")
     try:
         environment = find_environment(stanza.get_string("environment"))
         credentials = AzureCredentials(

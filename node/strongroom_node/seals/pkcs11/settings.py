@@ -72,7 +72,8 @@ def read_settings(stanza: SealStanza) -> PKCS11Settings:
         raise stanza.build_error("rsa_oaep_label is not supported")
     stanza.require_string("pin")
     stanza.get_boolean("disable_software_encryption")  # the HSM always encrypts, which satisfies both values
-    key, generates_key = _read_key(stanza), stanza.get_boolean("generate_key")
+    key = _read_key(stanza)
+    generates_key = stanza.get_boolean("generate_key")
     if generates_key and key.mechanism == RSA_OAEP:
         raise stanza.build_error("generate_key creates only AES keys; create the RSA key with the HSM's own tools")
     return PKCS11Settings(
@@ -87,7 +88,8 @@ def read_settings(stanza: SealStanza) -> PKCS11Settings:
 
 
 def _read_key(stanza: SealStanza) -> KeyReference:
-    label, id_text = stanza.get_string("key_label"), stanza.get_string("key_id")
+    label = stanza.get_string("key_label")
+    id_text = stanza.get_string("key_id")
     if not (label or id_text):
         raise stanza.build_error("key_label or key_id is required")
     digits = id_text.lower().removeprefix("0x")

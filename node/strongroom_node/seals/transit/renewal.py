@@ -67,7 +67,8 @@ class TransitTokenRenewer:
                 return
             if is_retrying:
                 log.info("seal token renewed")
-            is_retrying, was_renewed = False, True
+            is_retrying = False
+            was_renewed = True
             await self._sleep(delay_seconds)
 
 

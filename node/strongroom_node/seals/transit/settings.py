@@ -38,7 +38,8 @@ def read_settings(stanza: SealStanza) -> TransitSettings:
     mount_path = stanza.require_string("mount_path").strip("/")
     if not mount_path or ".." in mount_path.split("/"):
         raise stanza.build_error("mount_path is not the path of a mount")
-    token, namespace = stanza.get_string("token"), stanza.get_string("namespace").strip("/")
+    token = stanza.get_string("token")
+    namespace = stanza.get_string("namespace").strip("/")
     for name, value in (("token", token), ("namespace", namespace)):
         if not value.isascii() or not value.isprintable():  # both are sent as HTTP headers
             raise stanza.build_error(f"{name} must be printable ASCII")

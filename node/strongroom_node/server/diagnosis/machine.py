@@ -148,7 +148,8 @@ def find_file_system_type(path: Path, mounts: str) -> str:
 
     See proc(5): the fifth field is the mount point, and the type follows the dash.
     """
-    depth, kind = 0, ""
+    depth = 0
+    kind = ""
     for line in mounts.splitlines():
         mount_text, _, file_system_text = line.partition(" - ")
         fields = mount_text.split()
@@ -156,5 +157,6 @@ def find_file_system_type(path: Path, mounts: str) -> str:
             continue
         mount_point = Path(fields[4].replace("\\040", " "))
         if path.is_relative_to(mount_point) and len(mount_point.parts) >= depth:  # a later mount hides an earlier one
-            depth, kind = len(mount_point.parts), file_system_text.split()[0]
+            depth = len(mount_point.parts)
+            kind = file_system_text.split()[0]
     return kind

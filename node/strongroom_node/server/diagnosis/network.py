@@ -41,7 +41,8 @@ def check_listeners(config: ServerConfig) -> Iterator[Finding]:
 
 
 def _check_bind(address: str) -> Iterator[Finding]:
-    component, (host, port) = f"listener {address}", split_address(address)
+    component = f"listener {address}"
+    (host, port) = split_address(address)
     try:
         for bound_socket in bind_tcp(host, port):
             bound_socket.close()
@@ -64,7 +65,8 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     except (TLSInvalid, OSError, ValueError) as error:
         yield failure(component, str(error), "Install a valid certificate and key that the server's user can read.")
         return
-    now, not_after = dt.datetime.now(dt.UTC), certificate.not_valid_after_utc
+    now = dt.datetime.now(dt.UTC)
+    not_after = certificate.not_valid_after_utc
     repair = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
         repair = "Start the server and unseal it: it requests a new one automatically."

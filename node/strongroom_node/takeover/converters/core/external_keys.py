@@ -19,7 +19,8 @@ def convert_external_keys(namespace: SourceNamespace) -> None:
     """Convert each configuration with its keys. Call this once the omitted mounts are removed."""
     view = namespace.components.external_keys.view
     for count, record in enumerate(namespace.scan(f"{_SOURCE_PREFIX}configs/")):
-        name, path = record.name, f"{_SOURCE_PREFIX}configs/{record.name}"
+        name = record.name
+        path = f"{_SOURCE_PREFIX}configs/{record.name}"
         with namespace.item(path, "external_key_configs") as item:
             if count >= CONFIGS_MAX:
                 raise Omitted(f"there are more than {CONFIGS_MAX} configs")
@@ -58,7 +59,8 @@ def _convert_keys(namespace: SourceNamespace, config_name: str, provider: Provid
     for count, record in enumerate(namespace.scan(f"{_SOURCE_PREFIX}keys/{config_name}/")):
         with namespace.item(f"{_SOURCE_PREFIX}configs/{config_name}/keys/{record.name}", "external_keys") as item:
             fields = item.read_json(record)
-            values, paths = _read_values(fields), fields.raw("grants") or {}
+            values = _read_values(fields)
+            paths = fields.raw("grants") or {}
             if count >= KEYS_MAX or len(paths) > GRANTS_MAX:
                 raise Omitted(f"there are more than {KEYS_MAX} keys, or {GRANTS_MAX} grants")
             with omit_on_error("it has settings that its plugin does not support"):

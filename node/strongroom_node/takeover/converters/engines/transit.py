@@ -76,7 +76,8 @@ def _put_versions(key: TransitKey, first_version: int, version_records: list[Ver
 
 
 def _read_key(mount: SourceMount, item: Item, name: str) -> tuple[TransitKey, list[VersionRecord]]:
-    policy_record, archive_record = mount.require(f"policy/{name}"), mount.get(f"archive/{name}")
+    policy_record = mount.require(f"policy/{name}")
+    archive_record = mount.get(f"archive/{name}")
     item.claim(*filter(None, (policy_record, archive_record)))
     policy = decode_json(policy_record.peek())
     archive = (decode_json(archive_record.peek())["keys"] or []) if archive_record else []

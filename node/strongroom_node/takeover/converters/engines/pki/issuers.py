@@ -85,7 +85,9 @@ def _convert_directory(
     mount: SourceMount, path: str, kind: str, convert_entry: Callable[[Item, str, JSONFields], None]
 ) -> None:
     """Convert all keys or all issuers. If the default is omitted, the mount has no default."""
-    default, follows_latest, names = "", False, dict[str, str]()
+    default = ""
+    follows_latest = False
+    names = dict[str, str]()
     if config := mount.get(path):
         with mount.item(path, is_essential=True) as item:
             fields = item.read_json(config)

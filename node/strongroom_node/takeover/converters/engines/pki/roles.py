@@ -58,12 +58,14 @@ def _read_role(fields: JSONFields) -> Role:
 
 def _read_list(fields: JSONFields, name: str) -> tuple[str, ...]:
     """Read a list. As in Vault, its legacy form, a comma-separated string, takes precedence."""
-    values, legacy = fields.texts(f"{name}_list"), fields.text(name)
+    values = fields.texts(f"{name}_list")
+    legacy = fields.text(name)
     return tuple(legacy.split(",")) if legacy else values
 
 
 def _read_network(fields: JSONFields) -> str:
     """Read a `net.IPNet`. Go prints an IPv4-mapped address as IPv4, and then only the mask's last bits count."""
-    address, mask = ip_address(fields.text("IP")), int.from_bytes(fields.data("Mask"))
+    address = ip_address(fields.text("IP"))
+    mask = int.from_bytes(fields.data("Mask"))
     length = (mask % (1 << address.max_prefixlen)).bit_count()
     return str(ip_network((address, length), strict=False))
