@@ -3,7 +3,9 @@
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
+from ipaddress import ip_address
 from typing import Any
+from urllib.parse import urlsplit
 
 from strongroom_node.config import availability
 from strongroom_node.config.report import ConfigNotice, SourceLocation
@@ -16,8 +18,6 @@ from strongroom_node.config.storage import (
     list_ignored_storage_settings,
 )
 from strongroom_storage.seal.shares import KEY_BYTES
-
-_LOOPBACK = ("http://127.0.0.1", "http://[::1]", "http://localhost")
 
 
 def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> list[ConfigNotice]:
@@ -131,13 +131,28 @@ def report_storage_settings(storage: StorageConfig | None) -> Iterator[ConfigNot
 
 
 def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
-    address = str(seal.settings.get("address", ""))
-    if address.startswith("http://") and not address.startswith(_LOOPBACK):
+    if _is_remote_http_url(str(seal.settings.get("address", ""))):
         yield ConfigNotice('seal "transit" reaches its server without TLS: its token travels in clear', seal.location)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
         yield ConfigNotice(
             'seal "transit" does not verify its server: any server at that address receives the token', seal.location
         )
+
+
+def _is_remote_http_url(address: str) -> bool:
+    """Return whether a URL uses plain HTTP to a host other than loopback. The seal itself rejects a malformed URL."""
+    try:
+        url = urlsplit(address)
+    except ValueError:
+        return False
+    return url.scheme == "http" and url.hostname is not None and not _is_loopback(url.hostname)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return host == "localhost" or ip_address(host).is_loopback
+    except ValueError:
+        return False
 
 
 def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:

@@ -440,6 +440,35 @@ def test_transit_seal_without_tls_or_verification_gets_a_notice():
         assert list_seal_notices(safe_settings) == []
 
 
+@pytest.mark.parametrize(
+    "address",
+    [
+        "http://localhost.example.com",
+        "http://localhost-vault:8200",
+        "http://127.0.0.1.example.com:8200",
+        "http://localhost@example.com",
+        "http://10.0.0.1:8200",
+        "http://[::2]:8200",
+        "HTTP://vault.internal:8200",
+    ],
+)
+def test_transit_seal_with_plain_http_to_a_remote_host_gets_a_notice(address):
+    (notice,) = list_notices(BASE + f'seal "transit" {{ address = "{address}" }}')
+    assert "its token travels in clear" in notice
+
+
+@pytest.mark.parametrize(
+    "address", ["http://localhost", "http://LOCALHOST:8200/", "http://127.0.0.2:8200", "http://[::1]:8200"]
+)
+def test_transit_seal_with_plain_http_to_a_loopback_host_gets_no_notice(address):
+    assert list_notices(BASE + f'seal "transit" {{ address = "{address}" }}') == []
+
+
+@pytest.mark.parametrize("address", ["", "http://", "http://[::1"])
+def test_malformed_transit_seal_address_loads_without_a_notice(address):
+    assert list_notices(BASE + f'seal "transit" {{ address = "{address}" }}') == []
+
+
 def test_minimal_configuration_has_no_notices():
     assert list_notices(BASE) == []
 
