@@ -15,7 +15,7 @@ from strongroom_node.config import (
     storage,
     telemetry,
 )
-from strongroom_node.config.load import _LOCKOUT
+from strongroom_node.config.load import _LOCKOUT_PARAMETERS
 
 INITIALIZE = """\
 Each named stanza holds named `request` blocks, which \
@@ -44,7 +44,7 @@ def build_configuration_page() -> Iterator[str]:
         " a comma-separated string. An environment variable overrides the files, and `BAO_NAME` overrides `VAULT_NAME`."
     )
     yield "## Top level"
-    variables = {setting: name for name, setting in environment._SCALARS.items()}
+    variables = {setting: name for name, setting in environment._SETTINGS_BY_VARIABLE.items()}
     yield format_settings(schema.ServerConfig, tuple(availability.IGNORED_SETTINGS), variables)
     yield f"These blocks are also accepted without effect: {format_names(sorted(availability.IGNORED_BLOCKS))}."
     yield "## `listener`"
@@ -57,7 +57,7 @@ def build_configuration_page() -> Iterator[str]:
     yield from build_storage_sections()
     yield "## `seal`"
     yield "[Seals](seals.md) lists the settings and environment variables of each type. All types also take these:"
-    yield format_parameters(seal._COMMON)
+    yield format_parameters(seal._COMMON_PARAMETERS)
     yield "## `audit`"
     yield "See [audit logging](../operations/audit-logging.md#declare-devices-in-the-configuration)."
     yield format_parameters(audit._PARAMETERS)
@@ -67,7 +67,7 @@ def build_configuration_page() -> Iterator[str]:
     yield format_settings(telemetry.TelemetryConfig, availability.TELEMETRY_PREFIXES)
     yield "## `user_lockout`"
     yield "The label is `all`, `userpass`, `ldap` or `approle`. See [user lockout](auth/userpass.md#user-lockout)."
-    yield format_parameters(_LOCKOUT)
+    yield format_parameters(_LOCKOUT_PARAMETERS)
     for name, parameters in registration._PARAMETERS.items():
         yield f'## `service_registration "{name}"`'
         yield "See [service registration](service-registration.md)."
@@ -77,7 +77,7 @@ def build_configuration_page() -> Iterator[str]:
 def build_storage_sections() -> Iterator[str]:
     """Yield the paragraphs about the storage stanzas."""
     yield '## `storage "raft"`'
-    variables = {setting: name for name, (setting, _) in environment._RAFT.items()}
+    variables = {setting: name for name, (setting, _) in environment._RAFT_SETTINGS_BY_VARIABLE.items()}
     yield format_settings(storage.RaftConfig, availability.RAFT_PREFIXES, variables)
     yield "### `retry_join`"
     yield "See [adding nodes](../operations/nodes.md). `VAULT_RAFT_RETRY_JOIN` takes a JSON list of these blocks."

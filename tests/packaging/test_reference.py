@@ -15,9 +15,9 @@ from strongroom_node.config import values
 from strongroom_node.config.availability import SEAL_TYPES
 from strongroom_node.config.decode import Parameter
 from strongroom_node.config.listener import ListenerProfiling
-from strongroom_node.config.load import _LOCKOUT
+from strongroom_node.config.load import _LOCKOUT_PARAMETERS
 from strongroom_node.config.seal import _SETTING_NAMES
-from strongroom_node.config.storage import CONSUL
+from strongroom_node.config.storage import CONSUL_PARAMETERS
 from strongroom_node.identity.lockout import LockoutRule
 from strongroom_node.registration import consul, lock
 from strongroom_node.registration.agent import create_consul_agent
@@ -88,18 +88,18 @@ def test_handwritten_pages_name_every_setting_of_the_seals_and_audit_devices() -
 def test_defaults_that_descriptions_state_are_those_of_the_code() -> None:
     lockout = LockoutRule()
     phrases = [
-        (CONSUL["address"], f"`{create_consul_agent({}, {}).base.removeprefix('http://')}` by default"),
+        (CONSUL_PARAMETERS["address"], f"`{create_consul_agent({}, {}).base.removeprefix('http://')}` by default"),
         (
-            CONSUL["session_ttl"],
+            CONSUL_PARAMETERS["session_ttl"],
             f"{lock.SESSION_TTL_SECONDS:g}s by default, and at least {lock.SESSION_TTL_SECONDS_MIN:g}s",
         ),
         (
-            CONSUL["check_timeout"],
+            CONSUL_PARAMETERS["check_timeout"],
             f"{consul.CHECK_TTL_SECONDS:g}s by default, and at least {consul.CHECK_TTL_SECONDS_MIN:g}s",
         ),
-        (_LOCKOUT["lockout_threshold"], f" {lockout.threshold} by default"),
-        (_LOCKOUT["lockout_duration"], f" {lockout.duration / 60:g}m by default"),
-        (_LOCKOUT["lockout_counter_reset"], f" {lockout.counter_reset / 60:g}m by default"),
+        (_LOCKOUT_PARAMETERS["lockout_threshold"], f" {lockout.threshold} by default"),
+        (_LOCKOUT_PARAMETERS["lockout_duration"], f" {lockout.duration / 60:g}m by default"),
+        (_LOCKOUT_PARAMETERS["lockout_counter_reset"], f" {lockout.counter_reset / 60:g}m by default"),
         (_RETRY["num_retries"], f" {RETRIES_DEFAULT} by default"),
     ]
     assert not [phrase for parameter, phrase in phrases if phrase not in parameter.description]

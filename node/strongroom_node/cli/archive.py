@@ -12,15 +12,15 @@ import zlib
 from collections.abc import Callable
 from typing import Any, BinaryIO, Final, NamedTuple
 
-BLOCK_BYTES: Final = 512
+TAR_BLOCK_BYTES: Final = 512
 CHUNK_BYTES: Final = 1024 * 1024
 SMALL_FILE_BYTES_MAX: Final = 1024 * 1024
 """Size limit for every file except `state.bin`."""
 
-FILES: Final = ("meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed")
-_STATE: Final = "state.bin"
-_LINE: Final = re.compile(r"([0-9a-f]{64})  (\S+)")
-_SIZE_RECORD: Final = re.compile(rb"\d+ size=(\d{1,18})\n")
+ARCHIVE_FILES: Final = ("meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed")
+_STATE_FILE: Final = "state.bin"
+_CHECKSUM_LINE: Final = re.compile(r"([0-9a-f]{64})  (\S+)")
+_PAX_SIZE_RECORD: Final = re.compile(rb"\d+ size=(\d{1,18})\n")
 
 
 class CorruptArchive(Exception):
@@ -51,18 +51,22 @@ def read_archive(
         with gzip.GzipFile(fileobj=file, mode="rb") as stream:
             while (header := _read_header(stream)) is not None:
                 name, size = header
-                if name in digests or name not in FILES or (name != _STATE and size > SMALL_FILE_BYTES_MAX):
+                if (
+                    name in digests
+                    or name not in ARCHIVE_FILES
+                    or (name != _STATE_FILE and size > SMALL_FILE_BYTES_MAX)
+                ):
                     raise CorruptArchive(f"it contains an unexpected file: {name[:64]!r}")
                 digest, content = hashlib.sha256(), bytearray()
                 for chunk in _read_content(stream, size):
                     digest.update(chunk)
-                    if name == _STATE:
+                    if name == _STATE_FILE:
                         consume_state(chunk)
                     else:
                         content += chunk
                     on_progress(file.tell())
                 digests[name] = digest.hexdigest()
-                if name == _STATE:
+                if name == _STATE_FILE:
                     state_bytes = size
                 else:
                     small_files[name] = bytes(content)
@@ -78,7 +82,7 @@ def read_meta(file: BinaryIO) -> dict[str, Any]:
     try:
         with gzip.GzipFile(fileobj=file, mode="rb") as stream:
             header = _read_header(stream)
-            if header is None or header[0] != FILES[0] or header[1] > SMALL_FILE_BYTES_MAX:
+            if header is None or header[0] != ARCHIVE_FILES[0] or header[1] > SMALL_FILE_BYTES_MAX:
                 return {}
             meta = json.loads(b"".join(_read_content(stream, header[1])))
     except (CorruptArchive, EOFError, OSError, zlib.error, ValueError, RecursionError):
@@ -87,12 +91,12 @@ def read_meta(file: BinaryIO) -> dict[str, Any]:
 
 
 def _verify_archive(small_files: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> SnapshotArchive:
-    missing = [name for name in FILES[:3] if name not in digests]
+    missing = [name for name in ARCHIVE_FILES[:3] if name not in digests]
     if missing:
         raise CorruptArchive(f"it lacks {', '.join(missing)}")
     lines = small_files["SHA256SUMS"].decode("ascii", "replace").splitlines()
-    sums = {match[2]: match[1] for line in lines if (match := _LINE.fullmatch(line)) is not None}
-    for name in ("meta.json", _STATE):
+    sums = {match[2]: match[1] for line in lines if (match := _CHECKSUM_LINE.fullmatch(line)) is not None}
+    for name in ("meta.json", _STATE_FILE):
         if sums.get(name) != digests[name]:
             raise CorruptArchive(f"{name} does not match SHA256SUMS")
     try:
@@ -108,14 +112,14 @@ def _read_header(stream: gzip.GzipFile) -> tuple[str, int] | None:
     """Read the next file's name and size, or None at the end. Raises CorruptArchive for an invalid entry."""
     pax_size = None
     while True:
-        block = _read_exactly(stream, BLOCK_BYTES)
+        block = _read_exactly(stream, TAR_BLOCK_BYTES)
         if not any(block):
             return None
         if _parse_octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
             raise CorruptArchive("it is not a tar archive")
         kind, size = block[156:157], _parse_size(block[124:136])
         if kind in {b"x", b"g"} and size <= SMALL_FILE_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
-            match = _SIZE_RECORD.search(b"".join(_read_content(stream, size)))
+            match = _PAX_SIZE_RECORD.search(b"".join(_read_content(stream, size)))
             pax_size = int(match[1]) if match is not None else pax_size
         elif kind in {b"0", b"\x00"}:
             return block[:100].rstrip(b"\x00").decode("utf-8", "replace"), size if pax_size is None else pax_size
@@ -132,7 +136,7 @@ def _read_content(stream: gzip.GzipFile, size: int) -> Any:
             raise CorruptArchive("it is cut short")
         remaining_bytes -= len(chunk)
         yield chunk
-    _read_exactly(stream, -size % BLOCK_BYTES)
+    _read_exactly(stream, -size % TAR_BLOCK_BYTES)
 
 
 def _read_exactly(stream: gzip.GzipFile, size: int) -> bytes:

@@ -40,28 +40,30 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
     """Return the distinct requests to the client's namespace, and the time of the first. Raises CommandFailed."""
     namespace = context.flags.get_string("namespace").strip("/")
     totals: dict[_Request, tuple[int, datetime]] = {}
-    first, malformed = datetime.max.replace(tzinfo=UTC), 0
+    first_time, malformed_count = datetime.max.replace(tzinfo=UTC), 0
     for line in (line for file in files for line in _read_lines(context, file)):
         try:
             parsed = _parse_entry(line, "" if namespace == "root" else namespace)
         except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
-            malformed += 1
+            malformed_count += 1
             continue
         if parsed is not None:
             request, time = parsed
-            count, last = totals.get(request, (0, time))
-            totals[request], first = (count + 1, max(last, time)), min(first, time)
+            count, last_time = totals.get(request, (0, time))
+            totals[request], first_time = (count + 1, max(last_time, time)), min(first_time, time)
             if len(totals) > REQUESTS_MAX:
                 raise CommandFailed(f"The audit logs have over {REQUESTS_MAX:,} distinct requests. Split them.", 1)
     if not totals:
         raise CommandFailed(f"{', '.join(files)}: no authenticated request to this namespace in JSON format", 1)
-    if malformed:
-        context.streams.print_stderr(f"WARNING! Skipped {format_count(malformed, 'line')} without an audit entry.")
+    if malformed_count:
+        context.streams.print_stderr(
+            f"WARNING! Skipped {format_count(malformed_count, 'line')} without an audit entry."
+        )
     requests = [
-        {**request._asdict(), "requests": count, "last_time": last.isoformat()}
-        for request, (count, last) in totals.items()
+        {**request._asdict(), "requests": count, "last_time": last_time.isoformat()}
+        for request, (count, last_time) in totals.items()
     ]
-    return requests, first.isoformat()
+    return requests, first_time.isoformat()
 
 
 def _read_lines(context: Context, file: str) -> Iterator[bytes]:

@@ -27,13 +27,13 @@ def print_candidates(words: Sequence[str], environment: Mapping[str, str], strea
     `words[1]` is the text that the shell will replace: in "-format=j", bash treats "j" as a separate word.
     """
     line = environment.get("COMP_LINE", "")
-    point = environment.get("COMP_POINT", "")
-    if point.isascii() and point.isdigit():
-        line = line.encode()[: int(point)].decode("utf-8", "ignore")
-    last = "" if line[-1:].isspace() else (line.split() or [""])[-1]
-    replaced_word = words[1] if len(words) == 3 and last.endswith(words[1]) else last
+    cursor_offset = environment.get("COMP_POINT", "")
+    if cursor_offset.isascii() and cursor_offset.isdigit():
+        line = line.encode()[: int(cursor_offset)].decode("utf-8", "ignore")
+    current_word = "" if line[-1:].isspace() else (line.split() or [""])[-1]
+    replaced_word = words[1] if len(words) == 3 and current_word.endswith(words[1]) else current_word
     for candidate in list_candidates(line) or _complete_paths(line, environment, streams):
-        streams.print_line(candidate.removeprefix(last[: len(last) - len(replaced_word)]))
+        streams.print_line(candidate.removeprefix(current_word[: len(current_word) - len(replaced_word)]))
     return OK
 
 
@@ -45,48 +45,48 @@ def _split_line(line: str) -> tuple[list[str], str]:
 
 def list_candidates(line: str) -> list[str]:
     """Return the subcommands, flags or flag values that can complete the line."""
-    words, last = _split_line(line)
+    words, current_word = _split_line(line)
     match = find_command([word for word in words if not word.startswith("-")])
     if not words or match.node is None:
-        return _filter_by_prefix(_list_visible_names(COMMANDS), last) if not words else []
+        return _filter_by_prefix(_list_visible_names(COMMANDS), current_word) if not words else []
     if isinstance(match.node, CommandGroup):
-        return _filter_by_prefix(_list_visible_names(match.node.children), last)
-    subcommands = [] if match.rest or words[-1].startswith("-") else _list_visible_names(match.node.children)
-    return _filter_by_prefix(subcommands, last) + _complete_flags(
-        load_command(match.node).list_flags(), words[-1], last
+        return _filter_by_prefix(_list_visible_names(match.node.children), current_word)
+    subcommands = [] if match.remaining_words or words[-1].startswith("-") else _list_visible_names(match.node.children)
+    return _filter_by_prefix(subcommands, current_word) + _complete_flags(
+        load_command(match.node).list_flags(), words[-1], current_word
     )
 
 
 def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
     """Return the server paths or file names that can complete the line."""
-    words, last = _split_line(line)
+    words, current_word = _split_line(line)
     match = find_command(words)
-    if not isinstance(match.node, CommandEntry) or last.startswith("-"):
+    if not isinstance(match.node, CommandEntry) or current_word.startswith("-"):
         return []
     command, settings = load_command(match.node), {**environment, **COMPLETION_SETTINGS}
     try:
-        parsed = parse_flags(command.list_flags(), match.rest, settings)
+        parsed = parse_flags(command.list_flags(), match.remaining_words, settings)
     except UsageFailed:  # the preceding flag still lacks its value
         return []
     if command.completes == "files":
-        return complete_file(last)
+        return complete_file(current_word)
     if command.completes != "paths" or parsed.arguments:
         return []
     context = Context(PROGRAM, [], parsed.flags, streams, settings, is_completion=True)
-    return complete_path(context, last, is_key=match.name.startswith("kv "))
+    return complete_path(context, current_word, is_key=match.name.startswith("kv "))
 
 
-def _complete_flags(flags: tuple[Flag, ...], previous: str, last: str) -> list[str]:
+def _complete_flags(flags: tuple[Flag, ...], previous_word: str, current_word: str) -> list[str]:
     flags_by_name = {f"-{name}": flag for flag in flags for name in (flag.name, *flag.aliases)}
-    name, equals, typed_prefix = last.partition("=")
+    name, equals, typed_prefix = current_word.partition("=")
     if equals and name in flags_by_name:
         return [f"{name}={choice}" for choice in flags_by_name[name].choices if choice.startswith(typed_prefix)]
-    previous_flag = flags_by_name.get(previous)
+    previous_flag = flags_by_name.get(previous_word)
     if previous_flag is not None and previous_flag.choices and previous_flag.kind not in {"bool", "*bool"}:
-        return _filter_by_prefix(list(previous_flag.choices), last)
+        return _filter_by_prefix(list(previous_flag.choices), current_word)
     return (
-        _filter_by_prefix([name for name, flag in flags_by_name.items() if not flag.is_hidden], last)
-        if last[:1] == "-"
+        _filter_by_prefix([name for name, flag in flags_by_name.items() if not flag.is_hidden], current_word)
+        if current_word[:1] == "-"
         else []
     )
 
@@ -108,22 +108,22 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
     if not environment.get("HOME"):
         streams.print_stderr("Error: HOME is not set")
         return USAGE_ERROR
-    path = str(Path(sys.argv[0]).resolve())
-    completion_command = f"-C {shlex.quote(path)} {program}"
+    executable_path = str(Path(sys.argv[0]).resolve())
+    completion_command = f"-C {shlex.quote(executable_path)} {program}"
     try:
-        results = [
+        edit_results = [
             _edit_startup_file(home / ".bashrc", f"complete {completion_command}", is_removal),
             _edit_startup_file(
                 home / ".zshrc",
                 f"autoload -U +X bashcompinit && bashcompinit && complete -o nospace {completion_command}",
                 is_removal,
             ),
-            _edit_fish(home / ".config" / "fish", path, program, is_removal),
+            _edit_fish_completion(home / ".config" / "fish", executable_path, program, is_removal),
         ]
     except OSError as error:
         streams.print_stderr(f"Error: {error.filename or home}: {(error.strerror or '').lower()}")
         return USAGE_ERROR
-    if any(results):
+    if any(edit_results):
         return OK
     if any((home / name).exists() for name in (".bashrc", ".zshrc", ".config/fish")):
         streams.print_stderr("Nothing was changed: the shells' start files are as they should be.")
@@ -150,7 +150,7 @@ def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
     return True
 
 
-def _edit_fish(directory: Path, path: str, program: str, is_removal: bool) -> bool:
+def _edit_fish_completion(directory: Path, path: str, program: str, is_removal: bool) -> bool:
     file = directory / "completions" / f"{program}.fish"
     if is_removal:
         existed = file.exists()

@@ -37,7 +37,7 @@ class Context(NamedTuple):
 
     @property
     def operation_token(self) -> str:
-        """Return the value of `-dr-token`, for the commands on which it takes one."""
+        """Return the DR operation token from `-dr-token`, or an empty string if the command has no such flag."""
         return self.flags.get_string("dr-token") if self.flags.takes_string("dr-token") else ""
 
     def load_token_helper(self) -> TokenHelper:
@@ -62,7 +62,7 @@ class Context(NamedTuple):
             raise CommandFailed(str(error), SERVER_ERROR) from error
 
     def _handle_pending_request(self, client: SyncClient, path: str, response: Response) -> Response:
-        module = import_module("strongroom_node.cli.pending_request")  # few commands need it, and it imports this one
+        module = import_module("strongroom_node.cli.pending_request")  # rarely needed, and a circular import
         result: Response = module.handle_pending_request(self, client, path, response)
         return result
 
@@ -83,9 +83,9 @@ class Context(NamedTuple):
         """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2."""
         from strongroom_node.cli.progress import show_long_wait  # help and completion need no threads
 
-        awaited = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
+        wait_subject = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
         try:
-            with show_long_wait(self.streams.stderr, f"Waiting for {awaited}"):
+            with show_long_wait(self.streams.stderr, f"Waiting for {wait_subject}"):
                 return action()
         except DryRun:
             raise

@@ -43,13 +43,13 @@ def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     """Return a hint if no engine is mounted at a path; an empty string if one is, or if the mounts are unknown."""
     if not mounts or find_mount(path, mounts):
         return ""
-    first, _, rest = path.partition("/")
+    first_segment, _, subpath = path.partition("/")
     kv_mounts = [mount for mount, details in mounts.items() if details.get("type") in ("kv", "generic")]
-    similar_mounts = find_similar_names(f"{first}/", kv_mounts)
+    similar_mounts = find_similar_names(f"{first_segment}/", kv_mounts)
     suggestion = (
-        f"{similar_mounts[0]}{rest}" if similar_mounts else f"{kv_mounts[0]}{path}" if len(kv_mounts) == 1 else ""
+        f"{similar_mounts[0]}{subpath}" if similar_mounts else f"{kv_mounts[0]}{path}" if len(kv_mounts) == 1 else ""
     )
-    reason = f"No engine that this token may use is mounted at {first}/."
+    reason = f"No engine that this token may use is mounted at {first_segment}/."
     if suggestion:
         return f"{reason} Did you mean {suggestion}?"
     return f"{reason} K/V engines are at {', '.join(kv_mounts)}." if kv_mounts else reason
@@ -76,7 +76,7 @@ def find_misplaced_policy_paths(rules: str, mounts: Mapping[str, Body]) -> Itera
 
 def _can_match_kv_v2(key: str) -> bool:
     """Return whether a policy path, relative to a KV version 2 mount, can match anything."""
-    first, slash, _ = key.partition("/")
-    if not slash and first.endswith("*"):
-        return any(part.startswith(first[:-1]) for part in KV_V2_PREFIXES)
-    return first in {"", "+", *KV_V2_PREFIXES} or "{{" in first
+    first_segment, slash, _ = key.partition("/")
+    if not slash and first_segment.endswith("*"):
+        return any(prefix.startswith(first_segment[:-1]) for prefix in KV_V2_PREFIXES)
+    return first_segment in {"", "+", *KV_V2_PREFIXES} or "{{" in first_segment

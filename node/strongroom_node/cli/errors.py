@@ -6,7 +6,7 @@ OK: Final = 0
 USAGE_ERROR: Final = 1
 SERVER_ERROR: Final = 2
 PENDING: Final = 2
-"""A command printed its plan, and needs -yes to carry it out; or its request waits for approval."""
+"""The command only printed its plan because -yes is missing, or its request is waiting for approval."""
 
 
 class CommandFailed(Exception):

@@ -6,29 +6,29 @@ from typing import Final
 from urllib.parse import parse_qs, unquote, urlsplit
 
 _OPERATIONS: Final = {"LIST": "list", "PATCH": "patch", "DELETE": "delete", "PUT": "write", "POST": "write"}
-_PREFLIGHT: Final = "sys/internal/ui/mounts/"
+_PREFLIGHT_PREFIX: Final = "sys/internal/ui/mounts/"
 """The `kv` commands look up the mount first. A 403 there concerns the rest of the path."""
-_TOOL_DENIAL: Final = re.compile(r'permission denied: (?:the token lacks "(\w+)" on (.+))?')
-"""A tool such as `kv move` was allowed, but one of the paths that it touches was not."""
-_TENANT_TOKEN: Final = re.compile(r"hv[sb]\.[^.]+\.[A-Za-z0-9]+")
+_NESTED_DENIAL: Final = re.compile(r'permission denied: (?:the token lacks "(\w+)" on (.+))?')
+"""Matches the error when an endpoint such as `sys/move` is allowed, but a path that it accesses is denied."""
+_NAMESPACE_TOKEN: Final = re.compile(r"hv[sb]\.[^.]+\.[A-Za-z0-9]+")
 """Outside the root namespace, a token ends in the ID of its namespace."""
 
 
 def is_namespace_missing(token: str, cause: BaseException | None) -> bool:
     """Return whether a denied request had a token of a namespace, but no namespace header."""
-    return _TENANT_TOKEN.fullmatch(token) is not None and not getattr(cause, "namespace", "").strip("/")
+    return _NAMESPACE_TOKEN.fullmatch(token) is not None and not getattr(cause, "namespace", "").strip("/")
 
 
 def format_explain_hint(program: str, cause: BaseException | None) -> str:
-    """Return an empty line and the hint for a denied request; only the empty line if nothing can be explained."""
+    """Return the hint for a denied request after a newline, or an empty string if `policy explain` cannot help."""
     url = urlsplit(getattr(cause, "url", ""))
-    path = unquote(url.path).partition("/v1/")[2].removeprefix(_PREFLIGHT)
+    path = unquote(url.path).partition("/v1/")[2].removeprefix(_PREFLIGHT_PREFIX)
     is_token_invalid = any("invalid token" in message for message in getattr(cause, "errors", ()))
     if not path or not path.isprintable() or path == "sys/explain" or is_token_invalid:
         return ""
     is_list = parse_qs(url.query).get("list") == ["true"]
     operation = "list" if is_list else _OPERATIONS.get(getattr(cause, "method", ""), "read")
-    if denial := next(filter(None, map(_TOOL_DENIAL.match, getattr(cause, "errors", ()))), None):
+    if denial := next(filter(None, map(_NESTED_DENIAL.match, getattr(cause, "errors", ()))), None):
         operation, path = denial.groups("")
         if not path or not path.isprintable():
             return ""

@@ -61,7 +61,7 @@ class Flags:
         return f"<flags {sorted(self._explicit_flags)}>"
 
     def override(self, name: str, value: str) -> "Flags":
-        """Return a copy in which the command line has given a string flag this value."""
+        """Return a copy with a string flag set to `value`, as if it were on the command line."""
         return Flags({**self._values, name: value}, self._explicit_flags | {name})
 
     def is_provided(self, name: str) -> bool:
@@ -124,7 +124,7 @@ def parse_flags(
     """
     flags_by_name = {name: flag for flag in declared_flags for name in (flag.name, *flag.aliases)}
     values = {flag.name: _resolve_default(flag, environment) for flag in declared_flags}
-    provided: set[str] = set()
+    provided_names: set[str] = set()
     arguments: list[str] = []
     unparsed: list[str] = []
     position = 0
@@ -155,9 +155,9 @@ def parse_flags(
                 raise UsageFailed(f"flag needs an argument: -{name}")
             text = words[position]
             position += 1
-        _set_value(values, flag, name, text, is_first=flag.name not in provided)
-        provided.add(flag.name)
-    return ParsedArguments(Flags(values, frozenset(provided)), arguments, unparsed)
+        _set_value(values, flag, name, text, is_first=flag.name not in provided_names)
+        provided_names.add(flag.name)
+    return ParsedArguments(Flags(values, frozenset(provided_names)), arguments, unparsed)
 
 
 def _describe_unknown_flag(word: str, name: str) -> str:

@@ -12,15 +12,17 @@ _PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "N
 
 def format_overview(program: str) -> str:
     """Return the top-level help."""
-    common = {name: node for name, node in COMMANDS.items() if isinstance(node, CommandEntry) and node.is_common}
-    other = {name: node for name, node in COMMANDS.items() if name not in common}
+    common_commands = {
+        name: node for name, node in COMMANDS.items() if isinstance(node, CommandEntry) and node.is_common
+    }
+    other_commands = {name: node for name, node in COMMANDS.items() if name not in common_commands}
     return "\n".join(
         (
             f"Usage: {program} <command> [args]",
             "\nCommon commands:",
-            _format_listing(common),
+            _format_listing(common_commands),
             "\nOther commands:",
-            _format_listing(other),
+            _format_listing(other_commands),
         ),
     )
 
@@ -45,17 +47,19 @@ def format_command_help(program: str, name: str, command: Command, flags: Sequen
     for flag in flags:
         if not flag.is_hidden:
             sections.setdefault(flag.section, []).append(flag)
-    for section, members in sections.items():
+    for section, section_flags in sections.items():
         lines += ["", f"{section}:"]
-        for flag in sorted(members):
+        for flag in sorted(section_flags):
             lines += ["", f"  -{flag.name}{_format_value_hint(flag)}", wrap_text(_format_flag_help(flag), 6)]
     return "\n".join(lines)
 
 
 def _format_listing(nodes: Mapping[str, CommandNode]) -> str:
-    visible = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
-    width = max(len(name) for name in visible)
-    return "\n".join(f"    {name.ljust(width)}    {node.summary}" for name, node in visible.items())
+    visible_nodes = {
+        name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)
+    }
+    width = max(len(name) for name in visible_nodes)
+    return "\n".join(f"    {name.ljust(width)}    {node.summary}" for name, node in visible_nodes.items())
 
 
 def _format_value_hint(flag: Flag) -> str:

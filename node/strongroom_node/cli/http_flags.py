@@ -58,7 +58,7 @@ def build_client_settings(flags: Flags, environment: Mapping[str, str]) -> Setti
     string_settings = {
         field: flags.get_string(name) for name, field in _STRING_SETTINGS.items() if flags.is_provided(name)
     }
-    settings = settings._replace(**string_settings)  # type: ignore[arg-type]  # every one of these fields is a text
+    settings = settings._replace(**string_settings)  # type: ignore[arg-type]  # all these fields are strings
     if flags.is_provided("address"):
         settings = settings._replace(address=flags.get_string("address"))
     if flags.is_provided("agent-address"):

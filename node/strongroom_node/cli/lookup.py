@@ -8,7 +8,7 @@ from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 # Command names from before Vault 0.9.2, which old guides still use.
-LEGACY: Final = {
+LEGACY_COMMANDS: Final = {
     "audit-disable": "audit disable",
     "audit-enable": "audit enable",
     "audit-list": "audit list",
@@ -45,19 +45,19 @@ class CommandMatch(NamedTuple):
 
     node: CommandNode | None
     name: str
-    rest: list[str]
+    remaining_words: list[str]
     legacy: str = ""
 
 
 def find_command(words: Sequence[str]) -> CommandMatch:
-    """Walk the tree along the words; `node` is None when the first word is no command."""
+    """Walk the tree along the words; `node` is None if the first word is not a command."""
     if not words:
         return CommandMatch(None, "", [])
     legacy = ""
-    if words[0] not in COMMANDS and words[0] in LEGACY:
+    if words[0] not in COMMANDS and words[0] in LEGACY_COMMANDS:
         legacy = words[0]
-        words = [*LEGACY[legacy].split(), *words[1:]]
-    elif _is_old_login(words):
+        words = [*LEGACY_COMMANDS[legacy].split(), *words[1:]]
+    elif _is_legacy_login(words):
         legacy = "auth"
         words = ["login", *words[1:]]
     node: CommandNode | None = COMMANDS.get(words[0])
@@ -70,7 +70,7 @@ def find_command(words: Sequence[str]) -> CommandMatch:
     return CommandMatch(node, " ".join(words[:depth]), list(words[depth:]), legacy)
 
 
-def _is_old_login(words: Sequence[str]) -> bool:
+def _is_legacy_login(words: Sequence[str]) -> bool:
     """Return whether the words are the legacy `vault auth TOKEN`: one argument that is not a subcommand or flag."""
     group = COMMANDS["auth"]
     return (
@@ -93,11 +93,15 @@ def load_command(entry: CommandEntry) -> Command:
 
 def suggest_commands(word: str, nodes: Mapping[str, CommandNode]) -> list[str]:
     """Suggest up to three commands for an unknown word, such as `kv get` for `get`."""
-    visible = {name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)}
+    visible_nodes = {
+        name: node for name, node in nodes.items() if not (isinstance(node, CommandEntry) and node.is_hidden)
+    }
     subcommands = [
-        f"{name} {word}" for name, node in visible.items() if isinstance(node, CommandGroup) and word in node.children
+        f"{name} {word}"
+        for name, node in visible_nodes.items()
+        if isinstance(node, CommandGroup) and word in node.children
     ]
-    return subcommands[:3] or find_similar_names(word, visible)
+    return subcommands[:3] or find_similar_names(word, visible_nodes)
 
 
 def find_similar_names(word: str, names: Mapping[str, object] | Sequence[str]) -> list[str]:

@@ -14,10 +14,10 @@ from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.lookup import CommandMatch, find_command, load_command, suggest_commands
 from strongroom_node.cli.streams import OutputFailed, Streams
 
-UNKNOWN_COMMAND = 127
-INTERRUPTED = 130
-PROGRAMS = frozenset({"bao", "strongroom", "vault"})
-NO_ACTIVE_NODE = ("cannot reach a majority", "no active Vault instance found", "no node is active")
+EXIT_UNKNOWN_COMMAND = 127
+EXIT_INTERRUPTED = 130
+PROGRAM_NAMES = frozenset({"bao", "strongroom", "vault"})
+NO_ACTIVE_NODE_ERRORS = ("cannot reach a majority", "no active Vault instance found", "no node is active")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
 HELP_FLAGS = frozenset({"-h", "-help", "--help"})
@@ -28,13 +28,13 @@ AUTOCOMPLETE_FLAGS = frozenset({"-autocomplete-install", "-autocomplete-uninstal
 def main() -> int:
     """Run with the process's arguments, environment and streams. The console script's entry point."""
     name = os.path.basename(sys.argv[0])  # noqa: PTH119  -- pathlib costs 5 ms at each start
-    program = name if name in PROGRAMS else PROGRAM
+    program = name if name in PROGRAM_NAMES else PROGRAM
     streams = _open_standard_streams()
     try:
         code = run(sys.argv[1:], os.environ, streams, program)
         streams.flush()
     except KeyboardInterrupt:
-        code = INTERRUPTED
+        code = EXIT_INTERRUPTED
     except OutputFailed as error:
         if str(error):
             streams.print_stderr(str(error))
@@ -51,9 +51,9 @@ def main() -> int:
 
 def _open_standard_streams() -> Streams:
     """Return the process's streams. A closed one, as after `<&-` and in some daemons, is replaced by /dev/null."""
-    for missing, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
-        if getattr(sys, missing) is None:
-            setattr(sys, missing, open(os.devnull, mode))  # noqa: PTH123, SIM115  -- stays open until exit
+    for stream_name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, stream_name) is None:
+            setattr(sys, stream_name, open(os.devnull, mode))  # noqa: PTH123, SIM115  -- stays open until exit
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(encoding="utf-8", errors="surrogateescape")
@@ -95,19 +95,19 @@ def _run_global_flags(words: Sequence[str], environment: Mapping[str, str], stre
     """Handle flags that are not preceded by a command."""
     from strongroom_node.cli.help import format_overview
 
-    first = words[0]
-    if first in HELP_FLAGS:
+    flag = words[0]
+    if flag in HELP_FLAGS:
         streams.print_line(format_overview(program))
         return OK
-    if first in VERSION_FLAGS:
+    if flag in VERSION_FLAGS:
         from strongroom_node.cli.version import format_version_line
 
         streams.print_line(format_version_line())
         return OK
-    if f"-{first.lstrip('-')}" in AUTOCOMPLETE_FLAGS:
+    if f"-{flag.lstrip('-')}" in AUTOCOMPLETE_FLAGS:
         from strongroom_node.cli.completion import install_or_remove_hooks
 
-        return install_or_remove_hooks(first.endswith("uninstall"), program, environment, streams)
+        return install_or_remove_hooks(flag.endswith("uninstall"), program, environment, streams)
     streams.print_stderr("Invalid flags before the subcommand. If these flags are for")
     streams.print_stderr("the subcommand, please put them after the subcommand.")
     return USAGE_ERROR
@@ -117,10 +117,10 @@ def _report_unknown_command(match: CommandMatch, streams: Streams, program: str)
     from strongroom_node.cli.help import format_overview
     from strongroom_node.cli.tree import COMMANDS
 
-    if match.rest:
-        _suggest_commands(match.rest[0], suggest_commands(match.rest[0], COMMANDS), streams)
+    if match.remaining_words:
+        _suggest_commands(match.remaining_words[0], suggest_commands(match.remaining_words[0], COMMANDS), streams)
     streams.print_stderr(format_overview(program))
-    return UNKNOWN_COMMAND
+    return EXIT_UNKNOWN_COMMAND
 
 
 def _suggest_commands(word: str, names: Sequence[str], streams: Streams) -> None:
@@ -133,18 +133,22 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
     from strongroom_node.cli.help import format_group_help
 
     text = format_group_help(program, match.name, group)
-    if any(word in HELP_FLAGS for word in match.rest):
+    if any(word in HELP_FLAGS for word in match.remaining_words):
         streams.print_line(text)
         return OK
-    if match.rest:
-        _suggest_commands(match.rest[0], suggest_commands(match.rest[0], group.children), streams)
+    if match.remaining_words:
+        _suggest_commands(match.remaining_words[0], suggest_commands(match.remaining_words[0], group.children), streams)
     streams.print_stderr(text)
     return USAGE_ERROR
 
 
 def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:
     flags, streams, program = command.list_flags(), invocation.streams, invocation.program
-    words = match.rest[: match.rest.index("--")] if "--" in match.rest else match.rest
+    words = (
+        match.remaining_words[: match.remaining_words.index("--")]
+        if "--" in match.remaining_words
+        else match.remaining_words
+    )
     if any(word in HELP_FLAGS for word in words):
         from strongroom_node.cli.help import format_command_help
 
@@ -155,7 +159,9 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
             f'WARNING! "{program} {match.legacy}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
     try:
-        parsed = parse_flags(flags, match.rest, invocation.environment, passes_arguments=command.passes_arguments)
+        parsed = parse_flags(
+            flags, match.remaining_words, invocation.environment, passes_arguments=command.passes_arguments
+        )
         if parsed.unparsed:
             streams.print_stderr(
                 "Command flags must be provided before positional arguments. "
@@ -205,7 +211,7 @@ def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Com
         return f"Usage: {program} {match.name} {command.usage}".rstrip()
     if "Vault is sealed" in reason:
         return f'\nTo unseal it: "{program} operator unseal". To see why auto-unseal failed: "{program} status"'
-    if any(fragment in reason for fragment in NO_ACTIVE_NODE):
+    if any(fragment in reason for fragment in NO_ACTIVE_NODE_ERRORS):
         return (
             "\nA quorum of voters must be running, unsealed and able to reach each other. Check each node:"
             f'\n"{program} status -address=https://NODE:8200"'
@@ -216,7 +222,7 @@ def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Com
             "\nThis cluster is a secondary; send the request to the primary. To see its address:"
             f'\n"{program} replication status"'
         )
-    if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in match.rest):
+    if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in match.remaining_words):
         return 'Many names, such as user and role names, allow ASCII letters, digits, ".", "-", "_" and "@" only.'
     return ""
 

@@ -207,10 +207,10 @@ def _format_go_time(text: str) -> str:
     """Format an RFC 3339 UTC timestamp as Go prints a time: "2026-11-23 19:34:08.99 +0000 UTC"."""
     if not text.endswith("Z"):
         return text
-    day, _, clock = text[:-1].partition("T")
-    if "." in clock:
-        clock = clock.rstrip("0").rstrip(".")
-    return f"{day} {clock} +0000 UTC"
+    day, _, time_of_day = text[:-1].partition("T")
+    if "." in time_of_day:
+        time_of_day = time_of_day.rstrip("0").rstrip(".")
+    return f"{day} {time_of_day} +0000 UTC"
 
 
 _AUTH_FIELDS = {

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_client.request import Request
 
-CAPABILITIES: Final = {
+CAPABILITIES_BY_METHOD: Final = {
     "GET": ["read"],
     "LIST": ["list"],
     "PATCH": ["patch"],
@@ -14,7 +14,7 @@ CAPABILITIES: Final = {
     "POST": ["create", "update"],
 }
 # Paths that require the sudo capability. `{}` matches one segment, `{*}` the rest of the path.
-SUDO: Final = (
+SUDO_PATHS: Final = (
     "auth/token/accessors",
     "auth/token/revoke-orphan",
     "auth/{}/oidc/roles",
@@ -84,17 +84,17 @@ SUDO: Final = (
 def build_policy(request: Request) -> str:
     """Return an HCL policy stanza that allows the request."""
     method = "LIST" if request.method == "GET" and "list=true" in request.url.partition("?")[2] else request.method
-    capabilities = list(CAPABILITIES.get(method, ["read"]))
+    capabilities = list(CAPABILITIES_BY_METHOD.get(method, ["read"]))
     if is_sudo_path(request.path):
         capabilities.append("sudo")
-    words = ", ".join(f'"{word}"' for word in capabilities)
+    quoted_capabilities = ", ".join(f'"{capability}"' for capability in capabilities)
     path = request.path.replace("\\", "\\\\").replace('"', '\\"')
-    return f'path "{path}" {{\n  capabilities = [{words}]\n}}'
+    return f'path "{path}" {{\n  capabilities = [{quoted_capabilities}]\n}}'
 
 
 def is_sudo_path(path: str) -> bool:
     """Return whether the path requires the sudo capability."""
-    return any(re.fullmatch(_translate_template(template), path) for template in SUDO)
+    return any(re.fullmatch(_translate_template(template), path) for template in SUDO_PATHS)
 
 
 def _translate_template(template: str) -> str:

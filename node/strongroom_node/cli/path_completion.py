@@ -13,8 +13,8 @@ from strongroom_node.cli.errors import CommandFailed
 COMPLETION_SETTINGS: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
 """Client settings for completion, which must be fast because the user is waiting at the prompt."""
 
-STEPS_MAX: Final = 4
-_PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
+DESCENT_DEPTH_MAX: Final = 4
+_HELP_PATH_PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 
 
 def complete_path(context: Context, typed_prefix: str, *, is_key: bool) -> list[str]:
@@ -41,11 +41,13 @@ def complete_file(typed_prefix: str) -> list[str]:
 
 
 def _complete_prefix(typed_prefix: str, list_children: Callable[[str], set[str]]) -> list[str]:
-    """Complete a prefix. Descend into a directory that is the only match, because shells append a space to one."""
+    """Complete a prefix. Descend into a directory that is the only match, or the shell would append a space."""
     completions = [typed_prefix]
-    for _ in range(STEPS_MAX):
-        directory, slash, last = completions[0].rpartition("/")
-        names = sorted(directory + slash + name for name in list_children(directory + slash) if name.startswith(last))
+    for _ in range(DESCENT_DEPTH_MAX):
+        directory, slash, name_prefix = completions[0].rpartition("/")
+        names = sorted(
+            directory + slash + name for name in list_children(directory + slash) if name.startswith(name_prefix)
+        )
         if not names:
             break
         completions = names
@@ -96,15 +98,20 @@ def _list_declared_paths(context: Context, directory: str) -> set[str]:
     text = str(context.call("", "GET", directory, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
     segments = directory.rstrip("/").split("/")
     depth = 2 if segments[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
-    return set(_find_next_segments([pattern.split("/") for pattern in _PATTERN.findall(text)], segments[depth:]))
+    return set(
+        _find_next_segments([pattern.split("/") for pattern in _HELP_PATH_PATTERN.findall(text)], segments[depth:])
+    )
 
 
 def _find_next_segments(patterns: Iterable[list[str]], segments: list[str]) -> Iterable[str]:
-    for parts in patterns:
-        leading_segments, rest = parts[: len(segments)], parts[len(segments) :]
+    for pattern in patterns:
+        leading_segments, remaining_segments = pattern[: len(segments)], pattern[len(segments) :]
         if (
-            rest
-            and "{" not in rest[0]
-            and all("{" in part or part == word for part, word in zip(leading_segments, segments, strict=True))
+            remaining_segments
+            and "{" not in remaining_segments[0]
+            and all(
+                "{" in pattern_segment or pattern_segment == typed_segment
+                for pattern_segment, typed_segment in zip(leading_segments, segments, strict=True)
+            )
         ):
-            yield rest[0] + ("/" if len(rest) > 1 else "")
+            yield remaining_segments[0] + ("/" if len(remaining_segments) > 1 else "")

@@ -1,4 +1,4 @@
-"""What any command does when its request needs approval: report that, or wait and then continue."""
+"""Handling of a request that needs approval: print its wrapping token, or wait for the approval and unwrap."""
 
 import shlex
 import time
@@ -17,13 +17,13 @@ from strongroom_node.cli.output import print_secret
 
 def handle_pending_request(context: Context, client: SyncClient, path: str, response: Response) -> Response:
     """Return the response of the approved request with -wait-for-approval. Otherwise raise CommandFailed."""
-    pending = parse_pending_request(path, response)
-    namespace = f"{client.settings.namespace.strip('/')}/{pending.prefix}".strip("/")
+    pending_request = parse_pending_request(path, response)
+    namespace = f"{client.settings.namespace.strip('/')}/{pending_request.prefix}".strip("/")
     option = f" -namespace={shlex.quote(namespace)}" if namespace else ""
     context.streams.print_stderr(
-        f"This request needs approval within {format_seconds(pending.ttl_seconds)}, and has not run yet. "
+        f"This request needs approval within {format_seconds(pending_request.ttl_seconds)}, and has not run yet. "
         "An approver runs:\n\n    "
-        + escape_controls(f"{context.program} approval approve{option} {pending.accessor}")
+        + escape_controls(f"{context.program} approval approve{option} {pending_request.accessor}")
         + "\n"
     )
     if not context.flags.get_bool("wait-for-approval"):
@@ -32,19 +32,19 @@ def handle_pending_request(context: Context, client: SyncClient, path: str, resp
         raise CommandFailed(f"{advice} To wait instead, use -wait-for-approval.", code)
     client = client.with_settings(wrap_ttl="", retries_max=0)  # a repeated unwrap would hide the first one's outcome
     try:
-        _wait_for_decision(client, pending)
-    except BaseException:  # nothing else has the token, so approving the request would be in vain
+        _wait_for_decision(client, pending_request)
+    except BaseException:  # withdraw the request: only this process has its wrapping token
         with suppress(ClientError):
-            client.call("PUT", pending.deny_path, {"accessor": pending.accessor})
+            client.call("PUT", pending_request.deny_path, {"accessor": pending_request.accessor})
         raise
-    return client.call("PUT", pending.unwrap_path, {"token": pending.token}, not_found_ok=True)
+    return client.call("PUT", pending_request.unwrap_path, {"token": pending_request.token}, not_found_ok=True)
 
 
 def _print_wrapping_token(context: Context, response: Response) -> int:
-    """Print the wrapping token. Return success only to a script that selects it, and so expects no result yet."""
+    """Print the wrapping token. Return OK only if `-field` selects a wrapping field, and otherwise PENDING."""
     field = context.flags.get_string("field") if context.flags.is_declared("field") else ""
     envelope = response.envelope()
-    if field and not field.startswith("wrapping_"):  # standard output would be taken for the secret
+    if field and not field.startswith("wrapping_"):  # a script would mistake stdout for the secret
         context = context._replace(
             flags=context.flags.override("field", ""), streams=context.streams._replace(stdout=context.streams.stderr)
         )
@@ -52,12 +52,12 @@ def _print_wrapping_token(context: Context, response: Response) -> int:
     return OK if field.startswith("wrapping_") else PENDING
 
 
-def _wait_for_decision(client: SyncClient, pending: PendingRequest) -> None:
-    """Poll until the request is approved, also through an outage. Raises CommandFailed if it never will be."""
-    deadline = time.monotonic() + pending.ttl_seconds
+def _wait_for_decision(client: SyncClient, pending_request: PendingRequest) -> None:
+    """Poll until the request is approved, retrying during an outage. Raises CommandFailed on denial or expiry."""
+    deadline = time.monotonic() + pending_request.ttl_seconds
     while time.monotonic() < deadline:
         try:
-            state = client.call("PUT", pending.status_path, {"accessor": pending.accessor}).data()
+            state = client.call("PUT", pending_request.status_path, {"accessor": pending_request.accessor}).data()
         except ConnectionFailed:
             state = {}
         except APIError as error:

@@ -21,7 +21,7 @@ WAIT_DELAY_SECONDS: Final = 2.0
 """How long an ordinary request may take before a terminal shows that the command is waiting."""
 
 _is_showing: Final = ContextVar("is_showing", default=False)
-_BYTES: Final = "bytes"
+_BYTES_UNIT: Final = "bytes"
 _BAR_WIDTH: Final = 12
 _COLUMNS_DEFAULT: Final = 80
 
@@ -44,8 +44,8 @@ class _Sample(NamedTuple):
 class ProgressLine:
     """The progress of one command, as a context manager.
 
-    A thread repeats the latest update, so the line stays alive while the command waits for a response. The rate and the
-    remaining time are measured from the first update of the current phase.
+    A thread repeats the latest update, so the line keeps updating while the command waits for a response. The rate and
+    the remaining time are measured from the first update of the current phase.
     """
 
     def __init__(self, stderr: TextIO, clock: Callable[[], float] = time.monotonic, delay_seconds: float = 0) -> None:
@@ -85,7 +85,7 @@ class ProgressLine:
 
     def show_bytes(self, phase: str, count: int, total: int = 0) -> None:
         """Show the number of bytes so far. With their `total`, also show a bar and the remaining time."""
-        self._update(phase, count, total, _BYTES)
+        self._update(phase, count, total, _BYTES_UNIT)
 
     def show_bar(self, phase: str, fraction: float) -> None:
         """Show a fraction between 0 and 1 and the remaining time, for work that has no meaningful count."""
@@ -162,14 +162,14 @@ def _format_sample(sample: _Sample, now: float) -> str:
     elapsed = now - sample.start_time
     rate = (sample.done - sample.start_done) / elapsed if elapsed >= ESTIMATE_AFTER_SECONDS else 0
     details = [f"{int(sample.fraction * 100)}%"] if sample.total else []
-    if sample.unit == _BYTES:
+    if sample.unit == _BYTES_UNIT:
         details.append(
             format_bytes(int(sample.done)) + (f" of {format_bytes(int(sample.total))}" if sample.total else "")
         )
     elif sample.unit:
         details.append(f"{sample.done:,}{f' of {sample.total:,}' if sample.total else ''} {sample.unit}")
     if rate and sample.unit:
-        details.append(f"{format_bytes(int(rate)) if sample.unit == _BYTES else f'{rate:,.{int(rate < 10)}f}'}/s")
+        details.append(f"{format_bytes(int(rate)) if sample.unit == _BYTES_UNIT else f'{rate:,.{int(rate < 10)}f}'}/s")
     if rate and sample.done < sample.total:
         details.append(f"{format_seconds((sample.total - sample.done) / rate)} left")
     elif elapsed >= ESTIMATE_AFTER_SECONDS:

@@ -1,4 +1,4 @@
-"""Templates that stand for an address of this host, with three functions of HashiCorp's go-sockaddr."""
+"""Address templates: three functions of HashiCorp's go-sockaddr that select an IP address of this host."""
 
 import fcntl
 import ipaddress
@@ -30,20 +30,20 @@ def list_local_addresses() -> dict[str, str]:
 def render_address(template: str, interfaces: Interfaces = list_local_addresses) -> str:
     """Render a template. Raises TemplateError, also if this host lacks the address."""
 
-    def take_first(addresses: Iterable[str]) -> str:
+    def require_first_address(addresses: Iterable[str]) -> str:
         address = next(iter(addresses), "")
         if not address:
             raise FunctionError("no interface has such an address")
         return address
 
     def find_private(*_ignored: str) -> str:
-        return take_first(address for address in interfaces().values() if _is_private(address))
+        return require_first_address(address for address in interfaces().values() if _is_private(address))
 
     def find_public(*_ignored: str) -> str:
-        return take_first(address for address in interfaces().values() if _is_private(address) is False)
+        return require_first_address(address for address in interfaces().values() if _is_private(address) is False)
 
     def find_by_interface(name: str) -> str:
-        return take_first(address for interface, address in interfaces().items() if interface == name)
+        return require_first_address(address for interface, address in interfaces().items() if interface == name)
 
     functions: dict[str, Function] = {
         **BUILTINS,

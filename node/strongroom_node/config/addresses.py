@@ -18,10 +18,10 @@ def split_address(address: str) -> tuple[str, int]:
     host, separator, port = address.rpartition(":")
     if not separator or (":" in host and not host.endswith("]")):
         host, port = address, str(API_PORT)
-    number = parse_port(port)
-    if number is None:
+    port_number = parse_port(port)
+    if port_number is None:
         raise AddressInvalid(f'"{address}" is no address to listen on')
-    return host.removeprefix("[").removesuffix("]"), number
+    return host.removeprefix("[").removesuffix("]"), port_number
 
 
 def expand_template(address: str, interfaces: Interfaces = list_local_addresses) -> str:

@@ -63,9 +63,11 @@ def check_audit_devices(declarations: Sequence[DeviceDeclaration], *, allows_pre
             raise ConfigInvalid(f"{subject} exceeds the limit of {DEVICES_MAX} devices")
         if declaration.options.get("prefix") and not allows_prefix:
             raise ConfigInvalid(f"{subject} has a prefix, which needs allow_audit_log_prefixing = true")
-        for other in declarations[:index]:
-            if other.path.startswith(declaration.path) or declaration.path.startswith(other.path):
-                raise ConfigInvalid(f"{subject} conflicts with the path of the one at {other.location}")
+        for earlier_declaration in declarations[:index]:
+            if earlier_declaration.path.startswith(declaration.path) or declaration.path.startswith(
+                earlier_declaration.path
+            ):
+                raise ConfigInvalid(f"{subject} conflicts with the path of the one at {earlier_declaration.location}")
 
 
 def _decode_options(kind: str, body: ObjectValue, report: NoticeCollector) -> dict[str, str]:
@@ -82,9 +84,9 @@ def _resolve_file(options: Mapping[str, str]) -> tuple[Mapping[str, str], file.A
 
     The configuration is trusted, so its path may be relative, lead through symlinks, and lie outside `audit_file_dirs`.
     """
-    text = file.get_file_path(options)
-    if not text:
+    configured_path = file.get_file_path(options)
+    if not configured_path:
         return options, file.AllowedDirectories()
-    path = Path(text).resolve()
+    path = Path(configured_path).resolve()
     directory = next((parent for parent in path.parents if parent.exists()), path)
     return {**options, "file_path": str(path)}, file.AllowedDirectories((directory,))

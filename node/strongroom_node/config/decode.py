@@ -10,9 +10,9 @@ from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, 
 Readers: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
 """Maps a setting's name to its field name and its reader from `values`."""
 
-_READ: Final = "read"
-_ALIASES: Final = "aliases"
-_SECRET: Final = "secret"
+_READER_KEY: Final = "read"
+_ALIASES_KEY: Final = "aliases"
+_SECRET_KEY: Final = "secret"
 
 
 class Parameter(NamedTuple):
@@ -36,20 +36,20 @@ def setting(
 
     The field's docstring is its description in the configuration reference.
     """
-    metadata = {_READ: read, _ALIASES: aliases, _SECRET: is_secret}
+    metadata = {_READER_KEY: read, _ALIASES_KEY: aliases, _SECRET_KEY: is_secret}
     if isinstance(default, (dict, list)):
         value_type = type(default)
         return field(default_factory=lambda: value_type(default), metadata=metadata, repr=not is_secret)
     return field(default=default, metadata=metadata, repr=not is_secret)
 
 
-def collect_readers(kind: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
+def collect_readers(config_class: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
     """Return the field name and reader for every setting name and alias of a dataclass."""
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
-    for declaration in fields(kind):
-        read = declaration.metadata.get(_READ)
+    for declaration in fields(config_class):
+        read = declaration.metadata.get(_READER_KEY)
         if read is not None:
-            for name in (declaration.name, *declaration.metadata[_ALIASES]):
+            for name in (declaration.name, *declaration.metadata[_ALIASES_KEY]):
                 readers[name] = (declaration.name, read)
     return readers
 
@@ -64,9 +64,9 @@ def list_ignored_settings(parameters: Mapping[str, Parameter], settings: Collect
     return [name for name, parameter in parameters.items() if parameter.description is None and name in settings]
 
 
-def list_secret_fields(kind: type[Any]) -> frozenset[str]:
+def list_secret_fields(config_class: type[Any]) -> frozenset[str]:
     """Return the names of the fields that hold secrets."""
-    return frozenset(declaration.name for declaration in fields(kind) if declaration.metadata.get(_SECRET))
+    return frozenset(declaration.name for declaration in fields(config_class) if declaration.metadata.get(_SECRET_KEY))
 
 
 def decode_block(
@@ -103,8 +103,8 @@ def iter_stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Bl
     """Yield every block called `name`. Raises HCLError if an item of that name is not a block."""
     for variant in find_case_variants(parent, name):
         for item in parent.named(variant):
-            parts = item.value.items if isinstance(item.value, ListValue) else (item.value,)
-            for part in parts:
-                if not isinstance(part, ObjectValue):
-                    raise HCLError(part.position, f"{name} must be a block")
+            elements = item.value.items if isinstance(item.value, ListValue) else (item.value,)
+            for element in elements:
+                if not isinstance(element, ObjectValue):
+                    raise HCLError(element.position, f"{name} must be a block")
         yield from blocks(parent, variant, labels)

@@ -13,7 +13,7 @@ from strongroom_node.config.sources import read_variable
 from strongroom_node.config.storage import DATABASE_LOGINS, RaftConfig, StorageConfig, parse_retry_join
 from strongroom_node.hcl import HCLError, Kind, Literal, Position, Value
 
-_SCALARS: Final = {
+_SETTINGS_BY_VARIABLE: Final = {
     "API_ADDR": "api_addr",
     "CLUSTER_ADDR": "cluster_addr",
     "CLUSTER_NAME": "cluster_name",
@@ -30,7 +30,7 @@ _SCALARS: Final = {
     "UI": "ui",
     "WORKERS": "workers",
 }
-_RAFT: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
+_RAFT_SETTINGS_BY_VARIABLE: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = {
     "RAFT_NODE_ID": ("node_id", values.read_string),
     "RAFT_PATH": ("path", values.read_string),
     "RAFT_PERFORMANCE_MULTIPLIER": ("performance_multiplier", values.read_integer),
@@ -46,10 +46,10 @@ def apply_environment(
     Settings in `ignored_settings` keep their values from the files.
     """
     changes: dict[str, Any] = {}
-    for name, target in _SCALARS.items():
+    for name, setting_name in _SETTINGS_BY_VARIABLE.items():
         variable = read_variable(environ, name)
-        if variable is not None and target not in ignored_settings:
-            changes[target] = parse_value(variable[0], variable[1], SCALARS[target][1])
+        if variable is not None and setting_name not in ignored_settings:
+            changes[setting_name] = parse_value(variable[0], variable[1], SCALARS[setting_name][1])
     if "api_addr" not in changes:
         legacy_address = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if legacy_address:
@@ -80,16 +80,16 @@ def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> Sto
     if storage.raft is None:
         return storage
     changes: dict[str, Any] = {}
-    for name, (target, read) in _RAFT.items():
+    for name, (setting_name, read) in _RAFT_SETTINGS_BY_VARIABLE.items():
         variable = read_variable(environ, name)
         if variable is not None:
-            changes[target] = parse_value(variable[0], variable[1], read)
-    join = read_variable(environ, "RAFT_RETRY_JOIN")
-    if join is not None:
+            changes[setting_name] = parse_value(variable[0], variable[1], read)
+    retry_join_variable = read_variable(environ, "RAFT_RETRY_JOIN")
+    if retry_join_variable is not None:
         try:
-            changes["retry_join"] = parse_retry_join(join[1])
+            changes["retry_join"] = parse_retry_join(retry_join_variable[1])
         except HCLError as error:
-            raise ConfigInvalid(f"{join[0]}: {error.reason}") from None
+            raise ConfigInvalid(f"{retry_join_variable[0]}: {error.reason}") from None
     raft: RaftConfig = replace(storage.raft, **changes)
     return replace(storage, raft=raft)
 

@@ -198,9 +198,9 @@ _SECRET_SETTINGS: Final = frozenset({"tls_acme_eab_mac_key"})
 def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     """Decode one `listener` stanza. Raises HCLError."""
     settings = decode_block(_READERS, block.body, report, _NESTED_BLOCKS)
-    for name, kind in _NESTED_BLOCKS.items():
+    for name, config_class in _NESTED_BLOCKS.items():
         for nested_block in iter_stanzas(block.body, name, labels=0):
-            settings[name] = kind(**decode_block(collect_readers(kind), nested_block.body, report))
+            settings[name] = config_class(**decode_block(collect_readers(config_class), nested_block.body, report))
     if block.labels:
         settings["type"] = block.labels[0]
     if "type" not in settings:
@@ -226,19 +226,19 @@ def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeC
     value = block.body.find("tls_cipher_suites")
     position = block.position if value is None else value.position
     names = tuple(suite.strip() for suite in suites)
-    unknown = [
+    unknown_suites = [
         name
         for name in names
         if name not in SUPPORTED_SUITES and name not in TLS_13_SUITES and name not in RETIRED_SUITES
     ]
-    if unknown:
-        raise HCLError(position, f"tls_cipher_suites: unsupported cipher suite {unknown[0]}")
-    retired = [name for name in names if name in RETIRED_SUITES]
-    if not retired:
+    if unknown_suites:
+        raise HCLError(position, f"tls_cipher_suites: unsupported cipher suite {unknown_suites[0]}")
+    retired_suites = [name for name in names if name in RETIRED_SUITES]
+    if not retired_suites:
         return names
-    if len(retired) == len(names):
-        raise HCLError(position, f"tls_cipher_suites: none of these is offered any more: {', '.join(retired)}")
-    report.warn(f"tls_cipher_suites: no longer offered, the others are: {', '.join(retired)}", position)
+    if len(retired_suites) == len(names):
+        raise HCLError(position, f"tls_cipher_suites: none of these is offered any more: {', '.join(retired_suites)}")
+    report.warn(f"tls_cipher_suites: no longer offered, the others are: {', '.join(retired_suites)}", position)
     return tuple(name for name in names if name not in RETIRED_SUITES)
 
 

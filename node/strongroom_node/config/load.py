@@ -27,10 +27,15 @@ from strongroom_node.hcl import Block, HCLError, ObjectValue
 LISTENERS_MAX: Final = 64
 SEALS_MAX: Final = 8
 
-_STORAGE: Final = {"storage": "storage", "backend": "storage", "ha_storage": "ha_storage", "ha_backend": "ha_storage"}
-_BLOCKS: Final = frozenset(
+_STORAGE_STANZA_ALIASES: Final = {
+    "storage": "storage",
+    "backend": "storage",
+    "ha_storage": "ha_storage",
+    "ha_backend": "ha_storage",
+}
+_BLOCK_NAMES: Final = frozenset(
     {
-        *_STORAGE,
+        *_STORAGE_STANZA_ALIASES,
         "audit",
         "listener",
         "initialize",
@@ -41,7 +46,7 @@ _BLOCKS: Final = frozenset(
         *availability.IGNORED_BLOCKS,
     }
 )
-_LOCKOUT: Final = {
+_LOCKOUT_PARAMETERS: Final = {
     "lockout_threshold": Parameter(
         values.read_integer, "The number of failed logins that lock a user out; 5 by default."
     ),
@@ -170,7 +175,7 @@ def _add_source(state: _MergedSettings, source: ConfigSource) -> None:
 
 def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
     """Merge the settings and stanzas of one document into `state`. Raises HCLError."""
-    state.scalars |= decode_block(SCALARS, tree, report, _BLOCKS)
+    state.scalars |= decode_block(SCALARS, tree, report, _BLOCK_NAMES)
     _add_storage(state, tree, report)
     for block in iter_stanzas(tree, "listener"):
         _add_listener(state, decode_listener(block, report), report.locate(block.position))
@@ -189,14 +194,14 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
     for item in tree.items:
         name = item.name.lower()
         scalar = SCALARS.get(name)
-        state.locations[scalar[0] if scalar else _STORAGE.get(name, name)] = report.locate(item.position)
+        state.locations[scalar[0] if scalar else _STORAGE_STANZA_ALIASES.get(name, name)] = report.locate(item.position)
 
 
 def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
     """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
-    previous = state.locations.get(name)
-    if previous is not None and state.scalars.get(name) != value:
-        report.warn(f"{name} replaces the whole stanza at {previous}", block.position)
+    previous_location = state.locations.get(name)
+    if previous_location is not None and state.scalars.get(name) != value:
+        report.warn(f"{name} replaces the whole stanza at {previous_location}", block.position)
     state.locations[name] = report.locate(block.position)
     state.scalars[name] = value
 
@@ -204,19 +209,19 @@ def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCol
 def _add_storage(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
     """Merge the storage stanzas. A later source replaces a stanza entirely; one source may define each only once."""
     seen_names: set[str] = set()
-    for name, target in _STORAGE.items():
+    for name, canonical_name in _STORAGE_STANZA_ALIASES.items():
         for block in iter_stanzas(tree, name):
-            if target in seen_names:
-                raise HCLError(block.position, f"only one {target} stanza is allowed")
-            seen_names.add(target)
-            _set_stanza(state, target, decode_storage(name, block, report), report, block)
+            if canonical_name in seen_names:
+                raise HCLError(block.position, f"only one {canonical_name} stanza is allowed")
+            seen_names.add(canonical_name)
+            _set_stanza(state, canonical_name, decode_storage(name, block, report), report, block)
 
 
 def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) -> None:
     kind = block.labels[0].lower() if block.labels else "all"
     if kind not in ("all", "userpass", "ldap", "approle"):
         raise HCLError(block.position, f'user_lockout "{kind}": there are all, userpass, ldap and approle')
-    state.lockout.setdefault(kind, {}).update(decode_block(build_readers(_LOCKOUT), block.body, report))
+    state.lockout.setdefault(kind, {}).update(decode_block(build_readers(_LOCKOUT_PARAMETERS), block.body, report))
 
 
 def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:
@@ -252,12 +257,12 @@ def _resolve_lease_ttls(config: ServerConfig, locations: Mapping[str, SourceLoca
     0 selects the built-in value, and an unset default is capped at the maximum.
     """
     max_ttl = config.max_lease_ttl or LEASE_TTL_SECONDS
-    default = config.default_lease_ttl or min(LEASE_TTL_SECONDS, max_ttl)
-    if default > max_ttl:
+    default_ttl = config.default_lease_ttl or min(LEASE_TTL_SECONDS, max_ttl)
+    if default_ttl > max_ttl:
         if "default_lease_ttl" in locations:
             raise ConfigInvalid(f"{locations['default_lease_ttl']}: default_lease_ttl is longer than max_lease_ttl")
-        default = max_ttl
-    return replace(config, default_lease_ttl=default, max_lease_ttl=max_ttl)
+        default_ttl = max_ttl
+    return replace(config, default_lease_ttl=default_ttl, max_lease_ttl=max_ttl)
 
 
 def _check_config(config: ServerConfig, storage_types: Collection[str] | None) -> None:
@@ -288,16 +293,15 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
             raise ConfigInvalid(
                 f'{_format_location(seal.location)}seal "shamir" cannot be disabled: leave the stanza out'
             )
-    active = [seal for seal in seals if not seal.disabled]
-    if len(active) > 1:
+    enabled_seals = [seal for seal in seals if not seal.disabled]
+    if len(enabled_seals) > 1:
         raise ConfigInvalid(
-            f"{_format_location(active[1].location)}several seals at once are not available in this version"
+            f"{_format_location(enabled_seals[1].location)}several seals at once are not available in this version"
         )
-    disabled = [seal for seal in seals if seal.disabled]
-    if len(disabled) > 1:
-        raise ConfigInvalid(
-            f"{_format_location(disabled[1].location)}only one seal may be disabled: the one that a migration leaves"
-        )
+    disabled_seals = [seal for seal in seals if seal.disabled]
+    if len(disabled_seals) > 1:
+        location_prefix = _format_location(disabled_seals[1].location)
+        raise ConfigInvalid(f"{location_prefix}only one seal may be disabled: the one that a migration leaves")
 
 
 def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:
@@ -309,5 +313,5 @@ def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None
         raise ConfigInvalid(f"{_format_location(storage.location)}{reason}; there are {types}")
     if storage.type in ("file", "raft") and not storage.path:
         raise ConfigInvalid(f"{_format_location(storage.location)}'path' must be set")
-    if missing := describe_missing_login(storage):
-        raise ConfigInvalid(f"{_format_location(storage.location)}{missing}")
+    if missing_login_message := describe_missing_login(storage):
+        raise ConfigInvalid(f"{_format_location(storage.location)}{missing_login_message}")

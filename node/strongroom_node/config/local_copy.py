@@ -35,16 +35,20 @@ def claim_legacy_directory(directory: Path, config: ServerConfig) -> None:
 
 
 def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
-    if state := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
-        return Path(state)
+    if state_directory := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
+        return Path(state_directory)
     if os.access(_CONTAINER_DIRECTORY, os.W_OK | os.X_OK):
         return _CONTAINER_DIRECTORY
-    legacy, node = _locate_legacy_directory(), _compute_node_fingerprint(config)
-    node_directory = legacy.with_name(f"{legacy.name}-{node}")
+    legacy_directory, fingerprint = _locate_legacy_directory(), _compute_node_fingerprint(config)
+    node_directory = legacy_directory.with_name(f"{legacy_directory.name}-{fingerprint}")
     if config.storage is None or config.storage.type != "postgresql":
         return node_directory
     # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
-    return legacy if not node_directory.exists() and _is_available(legacy, node) else node_directory
+    return (
+        legacy_directory
+        if not node_directory.exists() and _is_available(legacy_directory, fingerprint)
+        else node_directory
+    )
 
 
 def _locate_legacy_directory() -> Path:
@@ -64,11 +68,11 @@ def _compute_node_fingerprint(config: ServerConfig) -> str:
     return hashlib.sha256(repr([*database, settings.get("table", ""), listener]).encode()).hexdigest()[:12]
 
 
-def _is_available(directory: Path, node: str) -> bool:
-    """Return whether a directory exists and is claimed by `node`, or is unclaimed and not in use by any process."""
+def _is_available(directory: Path, fingerprint: str) -> bool:
+    """Return whether a directory exists and is claimed with `fingerprint`, or is unclaimed and not in use."""
     try:
         if (directory / _OWNER_FILE).exists():
-            return (directory / _OWNER_FILE).read_bytes() == node.encode()
+            return (directory / _OWNER_FILE).read_bytes() == fingerprint.encode()
         if (directory / _LOCK_FILE).exists():
             with (directory / _LOCK_FILE).open("rb") as lock:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -54,19 +54,26 @@ def _report_missing_plugin_directory(
 
 def _provides_ha_lock(config: ServerConfig) -> bool:
     """Return whether `ha_storage` provides the HA lock. With other storage types, the nodes elect a leader directly."""
-    storage, lock = config.storage, config.ha_storage
-    return storage is not None and lock is not None and storage.type in DATABASE_LOGINS and lock.type == "consul"
+    storage, ha_storage = config.storage, config.ha_storage
+    return (
+        storage is not None
+        and ha_storage is not None
+        and storage.type in DATABASE_LOGINS
+        and ha_storage.type == "consul"
+    )
 
 
 def _report_ignored_in_ha_storage(config: ServerConfig) -> Iterator[ConfigNotice]:
-    lock = config.ha_storage
-    if lock is None or not _provides_ha_lock(config):
+    ha_storage = config.ha_storage
+    if ha_storage is None or not _provides_ha_lock(config):
         return
     # Only `storage` can hold the legacy settings, and only `service_registration` registers a service.
     prefixes = (*LEGACY_SETTINGS, "service", "check_timeout")
-    misplaced_names = [name for name, value in lock.settings.items() if value and name.startswith(prefixes)]
-    for name in (*list_ignored_storage_settings(lock), *misplaced_names):
-        yield ConfigNotice(f'{name} of ha_storage "{lock.type}" has no effect in this version', lock.location)
+    misplaced_names = [name for name, value in ha_storage.settings.items() if value and name.startswith(prefixes)]
+    for name in (*list_ignored_storage_settings(ha_storage), *misplaced_names):
+        yield ConfigNotice(
+            f'{name} of ha_storage "{ha_storage.type}" has no effect in this version', ha_storage.location
+        )
 
 
 def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
@@ -164,10 +171,10 @@ def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
             yield ConfigNotice(text, seal.location)
 
 
-def _list_changed_fields(value: Any, prefixes: tuple[str, ...]) -> list[str]:
+def _list_changed_fields(stanza: Any, prefixes: tuple[str, ...]) -> list[str]:
     """Return the names of the fields that start with one of the prefixes and differ from their defaults."""
     return [
         declaration.name
-        for declaration in fields(value)
-        if declaration.name.startswith(prefixes) and getattr(value, declaration.name) != declaration.default
+        for declaration in fields(stanza)
+        if declaration.name.startswith(prefixes) and getattr(stanza, declaration.name) != declaration.default
     ]

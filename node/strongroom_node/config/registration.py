@@ -6,12 +6,12 @@ from typing import Any, Final
 from strongroom_node.config import values
 from strongroom_node.config.decode import Parameter, build_readers, decode_block, list_ignored_settings
 from strongroom_node.config.report import NoticeCollector
-from strongroom_node.config.storage import CONSUL
+from strongroom_node.config.storage import CONSUL_PARAMETERS
 from strongroom_node.hcl import Block, HCLError
 from strongroom_node.registration.registry import BUILTIN
 
 _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
-    "consul": CONSUL,
+    "consul": CONSUL_PARAMETERS,
     "kubernetes": {
         "namespace": Parameter(values.read_string, "The pod's namespace. Required, here or as `VAULT_K8S_NAMESPACE`."),
         "pod_name": Parameter(values.read_string, "The pod's name. Required, here or as `VAULT_K8S_POD_NAME`."),

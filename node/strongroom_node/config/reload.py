@@ -56,18 +56,18 @@ class ReloadPlan:
 
 def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
     """Compare a running configuration with a freshly loaded one."""
-    changed: list[str] = []
+    reloaded_settings: list[str] = []
     needs_restart: list[str] = []
     for declaration in fields(ServerConfig):
         name = declaration.name
         if name == "listeners" or getattr(old, name) == getattr(new, name):
             continue
-        (changed if name in RELOADABLE_SETTINGS else needs_restart).append(name)
+        (reloaded_settings if name in RELOADABLE_SETTINGS else needs_restart).append(name)
     listeners, listener_needs_restart = _plan_listener_reload(old, new)
-    config = replace(old, listeners=listeners, **{name: getattr(new, name) for name in changed})
+    config = replace(old, listeners=listeners, **{name: getattr(new, name) for name in reloaded_settings})
     return ReloadPlan(
         config,
-        tuple(changed),
+        tuple(reloaded_settings),
         tuple(listener for listener in listeners if listener.type == "tcp" and not listener.tls_disable),
         (*needs_restart, *listener_needs_restart),
     )
@@ -76,22 +76,24 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
 def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
     """Return the running listeners with reloadable changes applied, and the rest as `listener ADDRESS: SETTING`."""
     new_listeners = {(listener.type, listener.address): listener for listener in new.listeners}
-    retained: list[ListenerConfig] = []
+    running_listeners: list[ListenerConfig] = []
     needs_restart: list[str] = []
     for listener in old.listeners:
-        other = new_listeners.pop((listener.type, listener.address), None)
-        if other is None:
+        new_listener = new_listeners.pop((listener.type, listener.address), None)
+        if new_listener is None:
             needs_restart.append(f"listener {listener.address}: removed")
-            retained.append(listener)
+            running_listeners.append(listener)
             continue
         changes = {
-            declaration.name: getattr(other, declaration.name)
+            declaration.name: getattr(new_listener, declaration.name)
             for declaration in fields(ListenerConfig)
-            if declaration.compare and getattr(listener, declaration.name) != getattr(other, declaration.name)
+            if declaration.compare and getattr(listener, declaration.name) != getattr(new_listener, declaration.name)
         }
         needs_restart += [
             f"listener {listener.address}: {name}" for name in changes if name not in RELOADABLE_LISTENER_SETTINGS
         ]
-        retained.append(replace(listener, **{k: v for k, v in changes.items() if k in RELOADABLE_LISTENER_SETTINGS}))
+        running_listeners.append(
+            replace(listener, **{k: v for k, v in changes.items() if k in RELOADABLE_LISTENER_SETTINGS})
+        )
     needs_restart += [f"listener {address}: added" for _, address in new_listeners]
-    return tuple(retained), needs_restart
+    return tuple(running_listeners), needs_restart

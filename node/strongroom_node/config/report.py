@@ -44,7 +44,7 @@ class NoticeCollector:
     """Collects the notices of one source."""
 
     def __init__(self, source: str) -> None:
-        """Create a report for `source`, which is a file path or the name of an environment variable."""
+        """Create a collector for `source`, which is a file path or the name of an environment variable."""
         self.source = source
         self.notices: list[ConfigNotice] = []
 

@@ -7,8 +7,8 @@ from strongroom_node.config.decode import list_secret_fields
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 
-_RENAMED: Final = {"ui": "enable_ui", "disable_sscts": "disable_ssct_tokens"}
-_NANOSECONDS: Final = 1_000_000_000
+_OUTPUT_NAMES: Final = {"ui": "enable_ui", "disable_sscts": "disable_ssct_tokens"}
+_NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 _TELEMETRY_DURATIONS: Final = ("lease_metrics_epsilon", "prometheus_retention_time", "usage_gauge_period")
 
 
@@ -19,7 +19,7 @@ def sanitize_config(config: ServerConfig) -> dict[str, Any]:
         value = getattr(config, name)
         if isinstance(value, float):
             value = int(value)
-        sanitized[_RENAMED.get(name, name)] = list(value) if isinstance(value, tuple) else value
+        sanitized[_OUTPUT_NAMES.get(name, name)] = list(value) if isinstance(value, tuple) else value
     sanitized["listeners"] = [
         {"type": listener.type, "config": dict(listener.sanitized)} for listener in config.listeners
     ]
@@ -42,8 +42,8 @@ def sanitize_config(config: ServerConfig) -> dict[str, Any]:
 
 
 def _sanitize_telemetry(telemetry: TelemetryConfig) -> dict[str, Any]:
-    hidden = list_secret_fields(TelemetryConfig)
-    sanitized = {name: "" if name in hidden else value for name, value in asdict(telemetry).items()}
+    secret_fields = list_secret_fields(TelemetryConfig)
+    sanitized = {name: "" if name in secret_fields else value for name, value in asdict(telemetry).items()}
     for name in _TELEMETRY_DURATIONS:
-        sanitized[name] = int(sanitized[name] * _NANOSECONDS)
+        sanitized[name] = int(sanitized[name] * _NANOSECONDS_PER_SECOND)
     return {name: list(value) if isinstance(value, tuple) else value for name, value in sanitized.items()}

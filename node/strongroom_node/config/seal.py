@@ -35,7 +35,7 @@ _SETTING_NAMES: Final[Mapping[str, str]] = {
 }
 """Parameters of every seal of Vault 1.15 and OpenBao; each is a scalar."""
 
-_COMMON: Final = {
+_COMMON_PARAMETERS: Final = {
     "type": Parameter(values.read_string, "The seal's type, usually written as the block's label."),
     "disabled": Parameter(values.read_boolean, "Marks the old seal in a seal migration."),
     "name": Parameter(values.read_string, None),
@@ -68,9 +68,9 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {
         name: (name, values.read_string) for name in valid_keys
     }
-    readers |= build_readers(_COMMON)
+    readers |= build_readers(_COMMON_PARAMETERS)
     settings = decode_block(readers, block.body, report)
-    for name in list_ignored_settings(_COMMON, settings):
+    for name in list_ignored_settings(_COMMON_PARAMETERS, settings):
         report.warn(f'{name} of seal "{kind}" has no effect in this version', block.position)
     settings.pop("type", None)
     return SealConfig(

@@ -58,8 +58,8 @@ _PROVIDER_VARIABLES: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 }
 """Maps each setting to the provider's own variables; the first one that is set wins."""
 
-_STANZA_PRECEDENCE: Final = frozenset({"address", "token"})
-_CREDENTIALS: Final = frozenset({"access_key", "secret_key", "session_token"})
+_STANZA_FIRST_SETTINGS: Final = frozenset({"address", "token"})
+_AWS_CREDENTIAL_SETTINGS: Final = frozenset({"access_key", "secret_key", "session_token"})
 """AWS credentials, which must all come from one source: a mix of two key pairs cannot sign a request."""
 
 
@@ -69,19 +69,18 @@ def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig
     if str(stanza_settings.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal
     environment_settings = _read_variables(seal.type, environ)
-    preserved = set(stanza_settings) if seal.disabled else _STANZA_PRECEDENCE & set(stanza_settings)
+    preserved_names = set(stanza_settings) if seal.disabled else _STANZA_FIRST_SETTINGS & set(stanza_settings)
     if seal.type == "transit" and any(name.startswith("tls_") for name in seal.settings):
-        preserved |= {name for name in environment_settings if name.startswith("tls_")}
+        preserved_names |= {name for name in environment_settings if name.startswith("tls_")}
     if seal.type == "awskms":
-        if seal.disabled and _CREDENTIALS & set(stanza_settings):
-            preserved |= _CREDENTIALS
+        if seal.disabled and _AWS_CREDENTIAL_SETTINGS & set(stanza_settings):
+            preserved_names |= _AWS_CREDENTIAL_SETTINGS
         elif {"access_key", "secret_key"} <= set(environment_settings):
-            environment_settings = (
-                dict.fromkeys(_CREDENTIALS, "") | environment_settings
-            )  # a session token belongs to its keys
+            # Clear the stanza's session token, which is valid only with the stanza's keys.
+            environment_settings = dict.fromkeys(_AWS_CREDENTIAL_SETTINGS, "") | environment_settings
         else:
-            preserved |= _CREDENTIALS
-    environment_settings = {name: value for name, value in environment_settings.items() if name not in preserved}
+            preserved_names |= _AWS_CREDENTIAL_SETTINGS
+    environment_settings = {name: value for name, value in environment_settings.items() if name not in preserved_names}
     return replace(seal, settings={**seal.settings, **environment_settings}) if environment_settings else seal
 
 

@@ -21,7 +21,7 @@ class ConfigSource:
     tree: ObjectValue
 
     def __str__(self) -> str:
-        """Describe the source for the list of what was read."""
+        """Return the source's name for error details, with a note if the source is empty."""
         return self.name if self.tree.items else f"{self.name} (nothing is in it)"
 
 
@@ -40,9 +40,9 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
     with a directory's files sorted by name. Without paths, `VAULT_CONFIG_PATH` is used.
     """
     sources: list[ConfigSource] = []
-    local = read_variable(environ, "LOCAL_CONFIG")
-    if local is not None:
-        sources.append(ConfigSource(local[0], parse_source(*local)))
+    local_config = read_variable(environ, "LOCAL_CONFIG")
+    if local_config is not None:
+        sources.append(ConfigSource(local_config[0], parse_source(*local_config)))
     requested_paths = list(paths)
     config_path = read_variable(environ, "CONFIG_PATH")
     if not requested_paths and config_path is not None:
@@ -71,8 +71,8 @@ def _list_config_files(path: Path) -> Iterator[Path]:
         yield path
         return
     for file in sorted(path.iterdir()):
-        is_leftover = file.name.startswith((".", "#")) or file.name.endswith(("~", "#"))
-        if file.suffix in _SUFFIXES and file.is_file() and not is_leftover:
+        is_hidden_or_backup = file.name.startswith((".", "#")) or file.name.endswith(("~", "#"))
+        if file.suffix in _SUFFIXES and file.is_file() and not is_hidden_or_backup:
             yield file
 
 

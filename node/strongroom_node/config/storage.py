@@ -92,7 +92,7 @@ class StorageConfig:
         return self.raft.path if self.raft is not None else str(self.settings.get("path", ""))
 
 
-_DATABASE: Final = {
+_DATABASE_PARAMETERS: Final = {
     "path": Parameter(
         values.read_string,
         "The directory of the node's local copy and audit spool. Set it in production. The default is "
@@ -108,8 +108,8 @@ _DATABASE: Final = {
     "max_idle_connections": Parameter(values.read_integer, None),
     "max_parallel": Parameter(values.read_integer, None),
 }
-_POSTGRESQL: Final = {
-    **_DATABASE,
+_POSTGRESQL_PARAMETERS: Final = {
+    **_DATABASE_PARAMETERS,
     "connection_url": Parameter(
         values.read_string, "A URL or `host=... user=...` string. Of several hosts, the writable one is used. Required."
     ),
@@ -123,8 +123,8 @@ _POSTGRESQL: Final = {
     "ha_table": Parameter(values.read_string, None),
     "upsert_function": Parameter(values.read_string, None),
 }
-_MYSQL: Final = {
-    **_DATABASE,
+_MYSQL_PARAMETERS: Final = {
+    **_DATABASE_PARAMETERS,
     "address": Parameter(values.read_string, "One host with an optional port; `127.0.0.1:3306` by default."),
     "database": Parameter(
         values.read_string, "The database, which is created if it does not exist; `vault` by default."
@@ -148,9 +148,9 @@ DATABASE_LOGINS: Final = {
     "mysql": {"username": "MYSQL_USERNAME", "password": "MYSQL_PASSWORD"},
     "postgresql": {"connection_url": "PG_CONNECTION_URL"},
 }
-"""The storages that are a database, with their required settings and the variables that override those."""
+"""The required settings of each database storage type, with the environment variables that override them."""
 
-CONSUL: Final = {
+CONSUL_PARAMETERS: Final = {
     "address": Parameter(
         values.read_string,
         "The Consul agent, or `unix:///PATH`; `127.0.0.1:8500` by default. `CONSUL_HTTP_ADDR` overrides it.",
@@ -188,9 +188,9 @@ CONSUL: Final = {
 _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     "inmem": {},
     "file": {"path": Parameter(values.read_string, "The data directory. Required.")},
-    "mysql": _MYSQL,
-    "postgresql": _POSTGRESQL,
-    "consul": CONSUL,
+    "mysql": _MYSQL_PARAMETERS,
+    "postgresql": _POSTGRESQL_PARAMETERS,
+    "consul": CONSUL_PARAMETERS,
 }
 LEGACY_SETTINGS: Final[Mapping[str, Callable[[str, Value], Any]]] = {
     "api_addr": values.read_string,
@@ -211,21 +211,21 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
         raise HCLError(block.position, f"{name} type must be specified")
     kind = kind.lower()
     location = report.locate(block.position)
-    common = {key: (key, read) for key, read in LEGACY_SETTINGS.items()}
+    legacy_readers = {key: (key, read) for key, read in LEGACY_SETTINGS.items()}
     if kind == "raft":
         raft_readers = collect_readers(RaftConfig)
-        decoded_settings = decode_block({**raft_readers, **common}, body, report, {"retry_join", "type"})
-        settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in common}
+        decoded_settings = decode_block({**raft_readers, **legacy_readers}, body, report, {"retry_join", "type"})
+        settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in legacy_readers}
         join_items = [item for variant in find_case_variants(body, "retry_join") for item in body.named(variant)]
         joins = tuple(_decode_retry_join(item.value, report) for item in join_items)
         raft = RaftConfig(**decoded_settings, retry_join=tuple(join for group in joins for join in group))
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
         return StorageConfig(kind, settings, raft, location)
-    valid_keys = _PARAMETERS.get(kind)
-    if valid_keys is None:
-        valid_keys = {item.name: Parameter(values.read_any, None) for item in body.items}
-    readers = {**common, **build_readers(valid_keys)}
+    parameters = _PARAMETERS.get(kind)
+    if parameters is None:
+        parameters = {item.name: Parameter(values.read_any, None) for item in body.items}
+    readers = {**legacy_readers, **build_readers(parameters)}
     return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, location)
 
 
@@ -235,7 +235,7 @@ def list_ignored_storage_settings(storage: StorageConfig) -> list[str]:
 
 
 def describe_missing_login(storage: StorageConfig) -> str:
-    """Name a setting that a database storage requires and lacks, or return an empty string."""
+    """Return an error message if a database storage lacks a required setting, or else an empty string."""
     for name, variable in DATABASE_LOGINS.get(storage.type, {}).items():
         if not storage.settings.get(name):
             return f"'{name}' must be set, here or as VAULT_{variable}"
@@ -252,8 +252,8 @@ def parse_retry_join(text: str) -> tuple[RetryJoin, ...]:
 def _decode_retry_join(value: Value, report: NoticeCollector) -> tuple[RetryJoin, ...]:
     join_targets = []
     readers = collect_readers(RetryJoin)
-    for part in value.items if isinstance(value, ListValue) else (value,):
-        if not isinstance(part, ObjectValue):
-            raise HCLError(part.position, "retry_join must be a block")
-        join_targets.append(RetryJoin(**decode_block(readers, part, report)))
+    for element in value.items if isinstance(value, ListValue) else (value,):
+        if not isinstance(element, ObjectValue):
+            raise HCLError(element.position, "retry_join must be a block")
+        join_targets.append(RetryJoin(**decode_block(readers, element, report)))
     return tuple(join_targets)

@@ -15,11 +15,11 @@ from strongroom_node.sdk.parsing.sizes import parse_size
 
 Network: TypeAlias = IPv4Network | IPv6Network
 
-_TRUE: Final = frozenset({"1", "t", "true", "yes", "on"})
-_FALSE: Final = frozenset({"0", "f", "false", "no", "off", ""})
+_TRUE_WORDS: Final = frozenset({"1", "t", "true", "yes", "on"})
+_FALSE_WORDS: Final = frozenset({"0", "f", "false", "no", "off", ""})
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,18}\Z")
-_STATUS: Final = re.compile(r"default|[1-5](xx|[0-9]{2})\Z")
-_HEADER: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+\Z")
+_STATUS_KEY: Final = re.compile(r"default|[1-5](xx|[0-9]{2})\Z")
+_HEADER_NAME: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+\Z")
 
 
 def _require_scalar(name: str, value: Value, expected: str) -> Literal:
@@ -37,9 +37,9 @@ def read_boolean(name: str, value: Value) -> bool:
     """Read a boolean in any notation that Vault accepts."""
     literal = _require_scalar(name, value, "true or false")
     word = literal.text.strip().lower()
-    if word in _TRUE:
+    if word in _TRUE_WORDS:
         return True
-    if word in _FALSE:
+    if word in _FALSE_WORDS:
         return False
     raise HCLError(literal.position, f"{name} must be true or false")
 
@@ -57,10 +57,10 @@ def read_integer(name: str, value: Value) -> int:
 def read_size(name: str, value: Value) -> int:
     """Read a size in bytes: an integer, optionally with a unit, such as `10mib`."""
     literal = _require_scalar(name, value, "a size in bytes")
-    count = parse_size(literal.text)
-    if count is None:
+    size_bytes = parse_size(literal.text)
+    if size_bytes is None:
         raise HCLError(literal.position, f"{name} must be a size in bytes")
-    return count
+    return size_bytes
 
 
 def read_duration(name: str, value: Value) -> float:
@@ -79,17 +79,17 @@ def read_duration(name: str, value: Value) -> float:
 def read_strings(name: str, value: Value) -> tuple[str, ...]:
     """Read a list of strings, or one comma-separated string."""
     if isinstance(value, ListValue):
-        return tuple(read_string(name, part) for part in value.items)
+        return tuple(read_string(name, element) for element in value.items)
     text = _require_scalar(name, value, "a list of strings").text
-    return tuple(part.strip() for part in text.split(",") if part.strip())
+    return tuple(element.strip() for element in text.split(",") if element.strip())
 
 
 def read_networks(name: str, value: Value) -> tuple[Network, ...]:
     """Read IP addresses and CIDR blocks. A plain address becomes a single-address network."""
     networks = []
-    for part in read_strings(name, value):
+    for address in read_strings(name, value):
         try:
-            networks.append(ip_network(part.strip(), strict=False))
+            networks.append(ip_network(address.strip(), strict=False))
         except ValueError:
             raise HCLError(value.position, f"{name} must hold addresses or CIDR blocks") from None
     return tuple(networks)
@@ -119,11 +119,11 @@ def read_any(_name: str, value: Value) -> Any:
 def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]:
     """Read headers keyed by `default`, a status class (`2xx`) or a status (`404`). Join multiple values with `; `."""
     by_status: dict[str, dict[str, str]] = {}
-    for part in value.items if isinstance(value, ListValue) else (value,):
-        if not isinstance(part, ObjectValue):
+    for element in value.items if isinstance(value, ListValue) else (value,):
+        if not isinstance(element, ObjectValue):
             raise HCLError(value.position, f"{name} must be a block")
-        for item in part.items:
-            if _STATUS.match(item.name) is None:
+        for item in element.items:
+            if _STATUS_KEY.match(item.name) is None:
                 raise HCLError(item.position, f'{name}: "default", a status or a class such as "2xx" must come first')
             by_status.setdefault(item.name, {}).update(_parse_headers(name, item.value))
     return by_status
@@ -131,14 +131,14 @@ def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, 
 
 def _parse_headers(name: str, value: Value) -> dict[str, str]:
     headers: dict[str, str] = {}
-    for part in value.items if isinstance(value, ListValue) else (value,):
-        if not isinstance(part, ObjectValue):
-            raise HCLError(part.position, f"{name} must hold headers by name")
-        for item in part.items:
+    for element in value.items if isinstance(value, ListValue) else (value,):
+        if not isinstance(element, ObjectValue):
+            raise HCLError(element.position, f"{name} must hold headers by name")
+        for item in element.items:
             text = "; ".join(
                 read_strings(name, item.value) if isinstance(item.value, ListValue) else [read_string(name, item.value)]
             )
-            if _HEADER.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in text):
+            if _HEADER_NAME.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in text):
                 raise HCLError(item.position, f"{name}: not a header that HTTP can carry")
             headers[item.name] = text
     return headers

@@ -30,13 +30,13 @@ _COMMON_TOKEN = re.compile(
     r'[ \t\r\n]*+(?:([\[\]{},=])|"([^"\\$\n]*+)"|([^\W\d][\w\-.]*+)|([1-9][0-9]{0,17}+)(?![0-9.eE]))'
 )
 _JSON_COMMON_TOKEN = re.compile(r'[ \t\r\n]*+(?:([\[\]{},:])|"([^"\\\x00-\x1f]*+)")')
-_SYMBOL, _PLAIN_STRING, _WORD = 1, 2, 3
+_SYMBOL_GROUP, _PLAIN_STRING_GROUP, _WORD_GROUP = 1, 2, 3
 
 _BLANK = re.compile(r"(?:[ \t\r\n]++|(?:#|//)[^\n]*+){0,1000}+")
 """Whitespace and line comments, at most 1,000 runs per match, because a match holds the GIL."""
 _JSON_BLANK = re.compile(r"[ \t\r\n]*+")
 _NUMBER = re.compile(r"-?(?:0[xX][0-9a-fA-F]+|[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?|\.[0-9]+([eE][+-]?[0-9]+)?)")
-_STRING_STEP = re.compile(r'[^"\\${}\n]+')
+_PLAIN_STRING_CHARACTERS = re.compile(r'[^"\\${}\n]+')
 _HEREDOC_HEAD = re.compile(r"<<(-?)(\w*)")
 _JSON_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _JSON_STRING = re.compile(r'"([^"\\\x00-\x1f]*+(?:\\.[^"\\\x00-\x1f]*+)*+)"')
@@ -68,10 +68,12 @@ class Lexer:
 
     def __init__(self, text: str, limits: Limits, *, is_json: bool = False) -> None:
         self._is_json = is_json
-        lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
-        if "\r" in lines and "\n" not in lines:
-            lines = lines.replace("\r", "\n")  # CR line endings: a comment would run to the end of the input
-        self.source = Source(lines)
+        normalized_text = text.removeprefix("\ufeff").replace("\r\n", "\n")
+        if "\r" in normalized_text and "\n" not in normalized_text:
+            normalized_text = normalized_text.replace(
+                "\r", "\n"
+            )  # CR line endings: a comment would run to the end of the input
+        self.source = Source(normalized_text)
         self._text = self.source.text
         self.offset = self.end = 0
         self.value: str | int | float | bool | None = None
@@ -92,14 +94,14 @@ class Lexer:
         word = match[group]
         self.end = end = match.end()
         self._tokens_left -= 1
-        if group == _SYMBOL:
+        if group == _SYMBOL_GROUP:
             self.offset = end - 1
             kind = self._symbols[word]
-        elif group == _PLAIN_STRING:
+        elif group == _PLAIN_STRING_GROUP:
             self.offset = end - len(word) - 2
             self.value = word
             kind = "STRING"
-        elif group == _WORD:
+        elif group == _WORD_GROUP:
             self.offset = end - len(word)
             self.value = _BOOLS.get(word, word)
             kind = "IDENT" if self.value is word else "BOOL"
@@ -208,24 +210,24 @@ class Lexer:
 
     def _find_string_end(self) -> int:
         """Return the offset after the closing quote. Quotes and newlines inside `${...}` do not close the string."""
-        text, offset, braces = self._text, self.offset + 1, 0
+        text, offset, brace_depth = self._text, self.offset + 1, 0
         while True:
-            if match := _STRING_STEP.match(text, offset):
+            if match := _PLAIN_STRING_CHARACTERS.match(text, offset):
                 offset = match.end()
             char = text[offset : offset + 1]
-            if char == "" or (char == "\n" and braces == 0):
+            if char == "" or (char == "\n" and brace_depth == 0):
                 raise self.build_error("literal not terminated", offset)
             offset += 1
-            if char == '"' and braces == 0:
+            if char == '"' and brace_depth == 0:
                 return offset
             if char == "\\":
                 offset += 1
-            elif char == "$" and braces == 0 and text.startswith("{", offset):
-                braces, offset = 1, offset + 1
-            elif char == "{" and braces > 0:
-                braces += 1
-            elif char == "}" and braces > 0:
-                braces -= 1
+            elif char == "$" and brace_depth == 0 and text.startswith("{", offset):
+                brace_depth, offset = 1, offset + 1
+            elif char == "{" and brace_depth > 0:
+                brace_depth += 1
+            elif char == "}" and brace_depth > 0:
+                brace_depth -= 1
 
     def _scan_heredoc(self) -> TokenType:
         text = self._text

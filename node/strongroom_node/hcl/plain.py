@@ -36,8 +36,8 @@ def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
 
 def _unfold_blocks(labels: tuple[str, ...], value: Value, missing_labels: int, start: Item | Value) -> Iterator[Block]:
     if isinstance(value, ListValue):
-        for part in value.items:
-            yield from _unfold_blocks(labels, part, missing_labels, part)
+        for element in value.items:
+            yield from _unfold_blocks(labels, element, missing_labels, element)
         return
     if not isinstance(value, ObjectValue):
         return
@@ -52,7 +52,7 @@ def _unfold_blocks(labels: tuple[str, ...], value: Value, missing_labels: int, s
 def _holds_objects(item: Item) -> bool:
     value = item.value
     if isinstance(value, ListValue):
-        return bool(value.items) and all(isinstance(part, ObjectValue) for part in value.items)
+        return bool(value.items) and all(isinstance(element, ObjectValue) for element in value.items)
     return isinstance(value, ObjectValue)
 
 
@@ -62,7 +62,7 @@ def plain_value(value: Value) -> Any:
         case Literal():
             return value.value
         case ListValue():
-            return [plain_value(part) for part in value.items]
+            return [plain_value(element) for element in value.items]
         case ObjectValue():
             return to_plain(value)
 
@@ -86,7 +86,7 @@ def to_plain(tree: ObjectValue) -> dict[str, Any]:
 
 
 def is_empty(value: Value) -> bool:
-    """Return whether a value is `[]` or `null`, as generated files write a setting that is not set."""
+    """Return whether a value is `[]` or `null`, which is how generated files write an unset setting."""
     if isinstance(value, Literal):
         return value.kind is Kind.NULL
     return isinstance(value, ListValue) and not value.items

@@ -4,7 +4,7 @@ import json
 import re
 from typing import Final
 
-_SIMPLE: Final = {
+_SIMPLE_ESCAPES: Final = {
     "a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"',
 }  # fmt: skip
 _FRAGMENT = re.compile(
@@ -44,7 +44,7 @@ def decode_string(body: str) -> str:
         elif kind in ("text", "dollar"):
             decoded += fragment[0].encode()
         elif kind == "simple":
-            decoded += _SIMPLE[fragment["simple"]].encode()
+            decoded += _SIMPLE_ESCAPES[fragment["simple"]].encode()
         elif kind == "octal":
             decoded += _encode_byte(int(fragment["octal"], 8), start)
         elif kind == "byte":

@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.hcl.lexer import Lexer, TokenType
 from strongroom_node.hcl.tree import HCLError, Item, Key, Kind, Limits, ListValue, Literal, ObjectValue, Value
 
-_LITERALS: Final[dict[TokenType, Kind]] = {
+_LITERAL_KINDS: Final[dict[TokenType, Kind]] = {
     "STRING": Kind.STRING,
     "HEREDOC": Kind.HEREDOC,
     "NUMBER": Kind.NUMBER,
@@ -21,11 +21,11 @@ def parse(text: str, limits: Limits = _DEFAULT_LIMITS) -> ObjectValue:
     if text[:1] == "\ufeff":
         text = text[1:]
     if text.lstrip(" \t\r\n").startswith("{"):
-        return _JSONReader(text, limits).parse_document()
-    return _Reader(text, limits).parse_document()
+        return _JSONParser(text, limits).parse_document()
+    return _HCLParser(text, limits).parse_document()
 
 
-class _Scanner:
+class _BaseParser:
     """Base of both parsers: the lexer, the remaining nesting depth, and literals."""
 
     is_json = False
@@ -54,17 +54,17 @@ class _Scanner:
         )
 
 
-class _Reader(_Scanner):
+class _HCLParser(_BaseParser):
     """A recursive-descent parser for HCL 1, with the grammar and error messages of the original."""
 
     def parse_document(self) -> ObjectValue:
         return ObjectValue(self._parse_items("EOF"), 0, self._source)
 
-    def _parse_items(self, end: TokenType) -> tuple[Item, ...]:
+    def _parse_items(self, closing_token: TokenType) -> tuple[Item, ...]:
         lexer = self._lexer
         items: list[Item] = []
         kind = lexer.next()
-        while kind != end:
+        while kind != closing_token:
             if kind == "EOF":
                 lexer.next()
                 raise lexer.build_error("object expected closing RBRACE got: EOF")
@@ -89,7 +89,7 @@ class _Reader(_Scanner):
 
     def _parse_value(self) -> Value:
         kind = self._lexer.next()
-        literal = _LITERALS.get(kind)
+        literal = _LITERAL_KINDS.get(kind)
         if literal is not None:
             return self._build_literal(literal)
         if kind == "LBRACK":
@@ -122,7 +122,7 @@ class _Reader(_Scanner):
             if needs_comma:
                 raise lexer.build_unexpected_token_error(f"error parsing list, expected comma or list end, got: {kind}")
             needs_comma = True
-            literal = _LITERALS.get(kind)
+            literal = _LITERAL_KINDS.get(kind)
             if literal is not None:
                 items.append(self._build_literal(literal))
             elif kind == "LBRACE":
@@ -146,7 +146,7 @@ def _describe_item_error(kind: TokenType, keys: list[Key]) -> str:
     return f"expected: IDENT | STRING | ASSIGN | LBRACE got: {kind}"
 
 
-class _JSONReader(_Scanner):
+class _JSONParser(_BaseParser):
     """A JSON parser. As in HCL, duplicate names are all kept and a trailing comma is ignored."""
 
     is_json = True
@@ -160,7 +160,7 @@ class _JSONReader(_Scanner):
         return root_object
 
     def _parse_value(self, kind: TokenType) -> Value:
-        literal = _LITERALS.get(kind)
+        literal = _LITERAL_KINDS.get(kind)
         if literal is not None:
             return self._build_literal(literal)
         if kind == "LBRACE":

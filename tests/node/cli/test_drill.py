@@ -59,7 +59,7 @@ def build_response(body, status=200):
 def vault(monkeypatch):
     monkeypatch.setattr(drill, "SETTLE_SECONDS", 0.01)
     monkeypatch.setattr(drill, "POLL_INTERVAL_SECONDS", 0.01)
-    monkeypatch.setattr(load, "INTERVAL_SECONDS", 0.02)
+    monkeypatch.setattr(load, "REQUEST_INTERVAL_SECONDS", 0.02)
     with running_fake(vault=FakeCluster()) as fake:
         yield fake
 

@@ -45,7 +45,7 @@ def browser(dev_server: Server, tmp_path: Path):
             "default_role": "people",
         }
         root.auth.oidc.configure(**config, path="people")
-        redirect_uri = f"http://localhost:{login_oidc.PORT}{login_oidc.CALLBACK}"
+        redirect_uri = f"http://localhost:{login_oidc.DEFAULT_PORT}{login_oidc.CALLBACK_PATH}"
         root.auth.oidc.create_role("people", user_claim="email", allowed_redirect_uris=[redirect_uri], path="people")
         ca_file.write_text(provider.certificate)
         program.write_text(BROWSER.format(python=sys.executable, ca_file=str(ca_file), page=str(page)))
@@ -85,7 +85,7 @@ def test_invalid_port_or_auth_url_fails_immediately(strongroom, vault, words, au
 def test_form_post_callback_is_forwarded_to_the_server(strongroom, vault, tmp_path: Path) -> None:
     """The ID token is posted to the server before the login is requested, as Vault's CLI does."""
     port = free_port()
-    redirect_uri = f"http://localhost:{port}{login_oidc.CALLBACK}"
+    redirect_uri = f"http://localhost:{port}{login_oidc.CALLBACK_PATH}"
     program = tmp_path / "xdg-open"
     program.write_text(
         f"#!{sys.executable}\nimport urllib.request\nurllib.request.urlopen({redirect_uri!r}, b'state=s&id_token=t').read()\n"

@@ -9,7 +9,7 @@ from support.fakes.vault import FakeVault
 
 from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.help import format_command_help
-from strongroom_node.cli.lookup import LEGACY, find_command, load_command
+from strongroom_node.cli.lookup import LEGACY_COMMANDS, find_command, load_command
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 HEAVY = {"aiohttp", "cryptography", "pysyncobj", "yaml", "msgspec", "structlog", "lmdb", "click", "argparse"}
@@ -45,7 +45,7 @@ def test_every_command_loads_and_has_help(name: str, entry: CommandEntry) -> Non
 
 
 def test_legacy_names_resolve_to_commands() -> None:
-    for old, new in LEGACY.items():
+    for old, new in LEGACY_COMMANDS.items():
         match = find_command([old])
         assert isinstance(match.node, CommandEntry)
         assert (match.name, match.legacy) == (new, old)

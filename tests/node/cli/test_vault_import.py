@@ -363,7 +363,7 @@ async def test_the_address_of_a_ui_page_is_rejected_with_the_address_to_use(stro
 
 
 async def test_the_hint_for_a_source_without_tls_names_its_flag(strongroom, monkeypatch):
-    monkeypatch.setattr("strongroom_node.cli.importer.servers.RETRIES", 0)
+    monkeypatch.setattr("strongroom_node.cli.importer.servers.RETRIES_MAX", 0)
 
     async def reject(reader, writer):
         await reader.read(1)

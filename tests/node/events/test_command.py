@@ -10,7 +10,7 @@ from strongroom_node.cli.commands import events
 
 
 async def test_command_resumes_after_a_disconnect_and_fails_when_events_are_lost(node, monkeypatch, tmp_path):
-    monkeypatch.setattr(events, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(events, "RETRY_DELAY_SECONDS", 0.01)
     feed = node.core.components.event_feed
     environment = {"VAULT_ADDR": node.address, "VAULT_TOKEN": "root", "HOME": str(tmp_path)}
     await node.log.start_recording()

@@ -18,8 +18,8 @@ from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFai
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.http_flags import build_client_settings
 
-_FILE_ERROR: Final = 3
-_CONFIG: Final = """\
+_EXIT_FILE_ERROR: Final = 3
+_CONFIG_TEMPLATE: Final = """\
 auto_auth {{
   method {{
     type = "token_file"
@@ -47,7 +47,7 @@ exec {{
   restart_stop_signal       = "SIGTERM"
 }}
 """
-_TEMPLATE: Final = """\
+_ENV_TEMPLATE_STANZA: Final = """\
 env_template {name} {{
   contents             = {contents}
   error_on_missing_key = true
@@ -68,7 +68,7 @@ def _generate_config(context: Context) -> int:
         raise UsageFailed(f"Invalid -exec: {error}") from None
     settings = build_client_settings(context.flags, context.environment)
     home = context.environment.get("HOME") or Path.home()
-    text = _CONFIG.format(
+    text = _CONFIG_TEMPLATE.format(
         token_path=_quote_hcl(variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
         address=_quote_hcl(settings.address),
         connection="".join(f"  {name} = {_quote_hcl(value)}\n" for name, value in _list_connection_settings(settings)),
@@ -79,7 +79,9 @@ def _generate_config(context: Context) -> int:
     try:
         write_atomically(path, text.encode(), 0o644)
     except OSError as error:
-        raise CommandFailed(f'Could not create configuration file "{path}": {error.strerror}', _FILE_ERROR) from None
+        raise CommandFailed(
+            f'Could not create configuration file "{path}": {error.strerror}', _EXIT_FILE_ERROR
+        ) from None
     context.streams.print_line(f'Successfully generated "{path}" configuration file!')
     context.streams.print_stderr(
         "Warning: the generated file uses 'token_file' authentication method, "
@@ -118,7 +120,7 @@ def _build_templates(context: Context) -> Iterator[str]:
             is_identifier = field.isascii() and field.isidentifier()
             value = f"{prefix}.{field}" if is_identifier else f"index {prefix} {_quote(field)}"
             contents = f"{{{{ with secret {_quote(path)} }}}}{{{{ {value} }}}}{{{{ end }}}}"
-            yield _TEMPLATE.format(name=_quote_hcl(name), contents=_quote_hcl(contents))
+            yield _ENV_TEMPLATE_STANZA.format(name=_quote_hcl(name), contents=_quote_hcl(contents))
 
 
 def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
@@ -134,15 +136,15 @@ def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
     if version == 2 and key.partition("/")[0] in ("data", "metadata"):
         key = key.partition("/")[2]
     secret = KVPath(mount, key, version)
-    yield from _walk(context, secret) if is_tree else (secret,)
+    yield from _walk_secrets(context, secret) if is_tree else (secret,)
 
 
-def _walk(context: Context, directory: KVPath) -> Iterator[KVPath]:
+def _walk_secrets(context: Context, directory: KVPath) -> Iterator[KVPath]:
     path = directory.build_v2_path("metadata") if directory.version == 2 else directory.v1_path
     listing = context.call(f'Error: could not list "{path}"', "GET", path, query={"list": "true"}).data()
     for name in sorted(listing.get("keys") or ()):
         child = directory._replace(key=f"{directory.key}/{name}".strip("/"))
-        yield from _walk(context, child) if name.endswith("/") else (child,)
+        yield from _walk_secrets(context, child) if name.endswith("/") else (child,)
 
 
 def _quote(text: str) -> str:

@@ -11,11 +11,11 @@ from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.table import escape_controls, format_key_value_table
 from strongroom_node.cli.output import print_response_warnings, print_value
 
-_PREFIX: Final = "sys/control-group/"
+_API_PREFIX: Final = "sys/control-group/"
 
 
 def _list_requests(context: Context) -> int:
-    requests = context.call("Error listing requests", "GET", _PREFIX + "pending").data()["requests"]
+    requests = context.call("Error listing requests", "GET", _API_PREFIX + "pending").data()["requests"]
     if context.format != "table":
         return print_value(context, requests)
     if not requests:
@@ -30,9 +30,9 @@ def _list_requests(context: Context) -> int:
 def _summarize_request(request: Body) -> dict[str, str]:
     status = request["status"]
     if status == "pending":
-        required = sum(factor["approvals"] for factor in request["factors"])
-        received = sum(min(factor["approved_by"], factor["approvals"]) for factor in request["factors"])
-        status = f"pending ({received} of {required})"
+        required_approvals = sum(factor["approvals"] for factor in request["factors"])
+        received_approvals = sum(min(factor["approved_by"], factor["approvals"]) for factor in request["factors"])
+        status = f"pending ({received_approvals} of {required_approvals})"
     return {
         "Accessor": request["accessor"],
         "Requester": request["request_entity"]["name"] or request["request_display_name"],
@@ -61,12 +61,12 @@ def _show_request(context: Context) -> int:
 
 def _read_request(context: Context) -> Body:
     body = {"accessor": context.arguments[0]}
-    return context.call("Error reading the request", "PUT", _PREFIX + "request", body).data()
+    return context.call("Error reading the request", "PUT", _API_PREFIX + "request", body).data()
 
 
 def _approve_request(context: Context) -> int:
     body = {"accessor": context.arguments[0]}
-    response = context.call("Error approving the request", "PUT", _PREFIX + "authorize", body)
+    response = context.call("Error approving the request", "PUT", _API_PREFIX + "authorize", body)
     if response.json().get("warnings"):  # the approval does not count
         print_response_warnings(context, response)
         return SERVER_ERROR
@@ -79,7 +79,7 @@ def _approve_request(context: Context) -> int:
 
 def _deny_request(context: Context) -> int:
     body = {"accessor": context.arguments[0], "reason": context.flags.get_string("reason")}
-    context.call("Error denying the request", "PUT", _PREFIX + "deny", body)
+    context.call("Error denying the request", "PUT", _API_PREFIX + "deny", body)
     context.streams.print_line("Success! The request will not run.")
     return OK
 

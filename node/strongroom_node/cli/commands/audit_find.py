@@ -12,7 +12,7 @@ from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.times import parse_time_flag
 
-PAGE_ENTRIES: Final = 1000
+PAGE_ENTRIES_MAX: Final = 1000
 """The server's maximum per node and response."""
 
 
@@ -23,7 +23,7 @@ def _find_entries(context: Context) -> int:
         "from": parse_time_flag(flags, "from"),
         "to": parse_time_flag(flags, "to"),
         "device": flags.get_string("device"),
-        "limit": min(limit or PAGE_ENTRIES, PAGE_ENTRIES),
+        "limit": min(limit or PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX),
     }
     report = _fetch_entries(context, body, limit)
     entries, nodes = report["entries"], report["nodes"]
@@ -36,15 +36,15 @@ def _find_entries(context: Context) -> int:
                 f"Stopped after {format_count(limit, 'entry', 'entries')}. Use -limit=0 to see all."
             )
     if report["hidden"]:
-        skipped = format_count(report["hidden"], "entry", "entries")
+        hidden_entries = format_count(report["hidden"], "entry", "entries")
         context.streams.print_stderr(
-            f"WARNING! Skipped {skipped} in the searched folders that this token's policies deny."
+            f"WARNING! Skipped {hidden_entries} in the searched folders that this token's policies deny."
         )
     return SERVER_ERROR if any(node["error"] for node in nodes) else OK
 
 
 def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[str, Any]:
-    """Follow the cursors to the newest `limit` entries (0: all), and return the report for `-format=json`."""
+    """Fetch pages until the newest `limit` entries (0: all) have arrived, and return the report for `-format=json`."""
     entries: dict[tuple[str, str], dict[str, Any]] = {}
     nodes: dict[str, dict[str, Any]] = {}
     cursor, hidden_count = "", 0

@@ -19,13 +19,13 @@ _ERROR_PREFIX: Final = "Error verifying the audit log"
 _WRITE_GRACE_SECONDS: Final = 0.5
 
 
-def _wait_for_line_end(start: bytes, file: IO[bytes]) -> bytes:
+def _wait_for_line_end(partial_line: bytes, file: IO[bytes]) -> bytes:
     """Wait for the rest of an unterminated line. A reader of a live log can see part of a write in progress."""
     time.sleep(_WRITE_GRACE_SECONDS)
-    return start + file.readline()
+    return partial_line + file.readline()
 
 
-class _Lines:
+class _LogLines:
     """The concatenated lines of several files, with a mapping back to file and line number."""
 
     def __init__(self, context: Context, progress: ProgressLine) -> None:
@@ -59,24 +59,24 @@ class _Lines:
 
 
 def _verify_log(context: Context) -> int:
-    links: dict[str, dict[str, Any]] = {}
+    latest_links: dict[str, dict[str, Any]] = {}
 
-    def get_links(chain: str) -> dict[int, str]:
+    def fetch_links(chain: str) -> dict[int, str]:
         reply = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
         server_links = reply.data().get("links") or []
-        links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
+        latest_links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
         return {link["number"]: link["hash"] for link in server_links}
 
     prefix = context.flags.get_string("prefix").encode()
     with ProgressLine(context.streams.stderr) as progress:
-        lines = _Lines(context, progress)
-        report = verify_lines(lines, get_links, prefix, is_archive=context.flags.get_bool("archive"))
+        lines = _LogLines(context, progress)
+        report = verify_lines(lines, fetch_links, prefix, is_archive=context.flags.get_bool("archive"))
     faults = [lines.format_location(fault.line) + fault.description for fault in report.faults]
     rows = [
         {
             "chain": chain,
-            "node": links[chain]["node"],
-            "device": links[chain]["device"],
+            "node": latest_links[chain]["node"],
+            "device": latest_links[chain]["device"],
             "first": chain_range.first,
             "last": chain_range.last.number,
             "known_to": chain_range.last_anchored,
@@ -89,19 +89,19 @@ def _verify_log(context: Context) -> int:
     if rows:
         cells = [[str(value) for value in row.values()] for row in rows]
         context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
-    for text in [*faults, *_report_other_chains(context, links)]:
+    for text in [*faults, *_report_other_chains(context, latest_links)]:
         context.streams.print_stderr(text)
     if not faults:
         context.streams.print_line(f"\nSuccess! {report.records} records, none changed and none missing.")
     return SERVER_ERROR if faults else OK
 
 
-def _report_other_chains(context: Context, links: dict[str, dict[str, Any]]) -> Iterator[str]:
+def _report_other_chains(context: Context, latest_links: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
-    sources = {(link["node"], link["device"]) for link in links.values()}
+    sources = {(link["node"], link["device"]) for link in latest_links.values()}
     reply = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
     for chain, link in (reply.data().get("key_info") or {}).items():
-        if chain not in links and (link["node"], link["device"]) in sources:
+        if chain not in latest_links and (link["node"], link["device"]) in sources:
             yield f"Not in these files: chain {chain} of the same device, up to record {link['number']}, {link['time']}"
 
 

@@ -10,7 +10,7 @@ TOKEN_TYPE: Final = Flag(
     "Type of the tokens that the method issues.",
     choices=("default-service", "default-batch", "service", "batch"),
 )
-LOCKOUT: Final = (
+LOCKOUT_FLAGS: Final = (
     Flag("user-lockout-threshold", "Failed logins before a user is locked out.", kind="uint"),
     Flag("user-lockout-duration", "How long a user is locked out.", kind="duration"),
     Flag("user-lockout-counter-reset-duration", "Time after which the failed login counter is reset.", kind="duration"),
@@ -20,14 +20,14 @@ LOCKOUT: Final = (
 ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
     MountKind(
         noun="auth method",
-        enabled="{}",
-        enabling_failed="Error enabling {} auth",
-        listing_failed="Error listing enabled authentications",
-        api="sys/auth",
+        enabled_subject="{}",
+        enable_error_prefix="Error enabling {} auth",
+        list_error_prefix="Error listing enabled authentications",
+        api_path="sys/auth",
         prefix="auth/",
         columns=("type", "accessor", "description", "plugin_version"),
         enable_flags=(TOKEN_TYPE,),
-        tune_flags=(TOKEN_TYPE, *LOCKOUT),
+        tune_flags=(TOKEN_TYPE, *LOCKOUT_FLAGS),
     ),
     enable="""Mounts an auth method.
 

@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_secret, print_value
 
 CONFIG_PATH: Final = "sys/storage/raft/autopilot/configuration"
-CONFIG: Final = {
+CONFIG_LABELS: Final = {
     "cleanup_dead_servers": "Cleanup Dead Servers",
     "last_contact_threshold": "Last Contact Threshold",
     "dead_server_last_contact_threshold": "Dead Server Last Contact Threshold",
@@ -22,7 +22,7 @@ CONFIG: Final = {
     "min_quorum": "Min Quorum",
     "max_trailing_logs": "Max Trailing Logs",
 }
-SERVER: Final = {
+SERVER_LABELS: Final = {
     "name": "Name",
     "address": "Address",
     "status": "Status",
@@ -57,7 +57,7 @@ def _get_config(context: Context) -> int:
         return OK
     if context.format != "table":
         return print_value(context, config)
-    rows = [(title, format_go_value(config[key])) for key, title in CONFIG.items() if key in config]
+    rows = [(title, format_go_value(config[key])) for key, title in CONFIG_LABELS.items() if key in config]
     context.streams.print_line(format_key_value_table(rows))
     return OK
 
@@ -96,7 +96,9 @@ def _show_state(context: Context) -> int:
     for name, server in sorted((servers if isinstance(servers, dict) else {}).items()):
         lines.append(f"   {name}")
         lines += [
-            f"      {title + ':':<19}{format_go_value(server[key])}" for key, title in SERVER.items() if server.get(key)
+            f"      {title + ':':<19}{format_go_value(server[key])}"
+            for key, title in SERVER_LABELS.items()
+            if server.get(key)
         ]
     context.streams.print_line("\n".join(lines) + "\n")
     return OK
@@ -108,13 +110,13 @@ def _coerce_strings(value: Any) -> list[str]:
 
 def _camelize_keys(value: Any) -> Any:
     """Convert the state's keys to the names in Vault's CLI, such as `FailureTolerance`. Server names are unchanged."""
-    renamed: Body = {}
+    camel_case_state: Body = {}
     for key, item in value.items():
         if key == "servers" and isinstance(item, dict):
-            renamed["Servers"] = {name: _camelize_keys(server) for name, server in item.items()}
+            camel_case_state["Servers"] = {name: _camelize_keys(server) for name, server in item.items()}
         else:
-            renamed[CAMEL_CASE_EXCEPTIONS.get(key, key.title().replace("_", ""))] = item
-    return renamed
+            camel_case_state[CAMEL_CASE_EXCEPTIONS.get(key, key.title().replace("_", ""))] = item
+    return camel_case_state
 
 
 GET_CONFIG: Final = Command("[options]", "Shows the autopilot configuration.", _get_config, flags=(FORMAT, DR_TOKEN))

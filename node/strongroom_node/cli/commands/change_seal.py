@@ -13,8 +13,8 @@ from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value, print_warnings
 
 _INIT_PATH: Final = "sys/seal-change/init"
-_NOT_STARTED: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
-_COMPLETE: Final = (
+_NOT_STARTED_MESSAGE: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
+_COMPLETE_MESSAGE: Final = (
     "Success! The seal is changed. Save a snapshot now: earlier ones open only with the old seal. Then remove the old "
     "seal's stanza from the configuration."
 )
@@ -38,7 +38,7 @@ def _run_change_seal(context: Context) -> int:
 
 def _submit_key(context: Context, status: Body) -> Response:
     if not status.get("started"):
-        raise UsageFailed(_NOT_STARTED.format(program=context.program))
+        raise UsageFailed(_NOT_STARTED_MESSAGE.format(program=context.program))
     nonce = context.flags.get_string("nonce")
     if not context.arguments:
         nonce = nonce or format_go_value(status.get("nonce", ""))
@@ -68,7 +68,7 @@ def _print_status(context: Context, response: Response) -> int:
         rows.append(("Skipped Nodes", ", ".join(map(format_go_value, status["skip_nodes"]))))
     context.streams.print_line(align_columns(rows))
     if status.get("complete"):
-        context.streams.print_line("\n" + wrap_text(_COMPLETE, 0))
+        context.streams.print_line("\n" + wrap_text(_COMPLETE_MESSAGE, 0))
     return OK
 
 

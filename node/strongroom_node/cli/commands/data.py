@@ -55,8 +55,8 @@ def _send_data(context: Context, method: str) -> int:
     if method == "PATCH":
         body = data
     reply = context.call(f"Error writing data to {path}", method, path, body)
-    if ignored := reply.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
-        print_warnings(context, [ignored])
+    if warning := reply.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
+        print_warnings(context, [warning])
     return print_write_response(context, reply.envelope(), path)
 
 

@@ -33,16 +33,16 @@ POLLED_PATHS: Final = {
 
 TARGETS: Final = (*POLLED_PATHS, "log", "pprof")
 _HEALTH_STATUS_OVERRIDES: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
-_PROGRESS_SECONDS: Final = 0.5
+_PROGRESS_INTERVAL_SECONDS: Final = 0.5
 _PROFILE_SECONDS_MAX: Final = 30.0
 
 
 def _run_debug(context: Context) -> int:
     flags = context.flags
     targets = [name for text in flags.get_list("target") for name in text.split(",")] or list(TARGETS)
-    unknown = sorted(set(targets) - set(TARGETS))
-    if unknown:
-        raise UsageFailed(f"Invalid targets: {', '.join(unknown)}. Valid targets are: {', '.join(TARGETS)}")
+    unknown_targets = sorted(set(targets) - set(TARGETS))
+    if unknown_targets:
+        raise UsageFailed(f"Invalid targets: {', '.join(unknown_targets)}. Valid targets are: {', '.join(TARGETS)}")
     timestamp = datetime.now(UTC).strftime("%Y-%m-%dT%H-%M-%SZ")
     directory = Path(flags.get_string("output") or f"vault-debug-{timestamp}")
     is_compressed = flags.get_bool("compress")
@@ -62,21 +62,21 @@ def _run_debug(context: Context) -> int:
     target_errors: dict[str, str] = {}  # the error for each target that yielded no data
     if "log" in targets:
         _start_thread(_follow_log, client, directory / "vault.log", flags.get_string("log-format"), target_errors)
-    profiling = (
+    profile_thread = (
         _start_thread(_save_profiles, client, directory, duration, target_errors) if "pprof" in targets else None
     )
-    records: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
+    samples_by_target: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
     try:
         with ProgressLine(context.streams.stderr) as progress:
-            _poll_targets(client, records, intervals, duration, progress)
+            _poll_targets(client, samples_by_target, intervals, duration, progress)
     except KeyboardInterrupt:
         context.streams.print_stderr("Interrupted: writing the data collected so far to the bundle.")
-    for name, samples in records.items():
+    for name, samples in samples_by_target.items():
         (directory / f"{name.replace('-', '_')}.json").write_text(json.dumps(samples, indent=2), encoding="utf-8")
         if samples and all("answer" not in sample for sample in samples):
             target_errors[name] = _join_errors(samples[-1]["errors"])
-    if profiling is not None:
-        profiling.join()
+    if profile_thread is not None:
+        profile_thread.join()
     if is_compressed:
         _pack_bundle(directory, archive_path)
     _warn_missing_targets(context, {name: target_errors[name] for name in targets if name in target_errors})
@@ -100,7 +100,7 @@ def _join_errors(errors: Iterable[str]) -> str:
 
 def _poll_targets(
     client: SyncClient,
-    records: dict[str, list[dict[str, Any]]],
+    samples_by_target: dict[str, list[dict[str, Any]]],
     intervals: dict[str, float],
     duration_seconds: float,
     progress: ProgressLine,
@@ -110,17 +110,17 @@ def _poll_targets(
     Raises CommandFailed if the server is unreachable from the start.
     """
     deadline = time.monotonic() + duration_seconds
-    due_times = dict.fromkeys(records, 0.0)
+    due_times = dict.fromkeys(samples_by_target, 0.0)
     while True:
         now = time.monotonic()
-        for name, responses in records.items():
+        for name, samples in samples_by_target.items():
             if now >= min(due_times[name], deadline):
-                responses.append(_query_target(client, POLLED_PATHS[name], is_first=not any(records.values())))
+                samples.append(_query_target(client, POLLED_PATHS[name], is_first=not any(samples_by_target.values())))
                 due_times[name] = now + max(intervals[name], 1.0)
         if now >= deadline:
             return
         progress.show_bar("Collecting", 1 - (deadline - now) / duration_seconds)
-        time.sleep(max(min([deadline, now + _PROGRESS_SECONDS, *due_times.values()]) - time.monotonic(), 0))
+        time.sleep(max(min([deadline, now + _PROGRESS_INTERVAL_SECONDS, *due_times.values()]) - time.monotonic(), 0))
 
 
 def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str, Any]:

@@ -9,8 +9,8 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed
 from strongroom_node.cli.manual_links import list_manual_files, relocate_links
 
-_PACKAGE: Final = Path(__file__).resolve().parents[2]
-_ROOTS: Final = (_PACKAGE, _PACKAGE.parents[1])
+_PACKAGE_DIRECTORY: Final = Path(__file__).resolve().parents[2]
+_SOURCE_ROOTS: Final = (_PACKAGE_DIRECTORY, _PACKAGE_DIRECTORY.parents[1])
 """The parent of `deploy/` and `docs/` in an installed package, and in a checkout."""
 
 
@@ -29,7 +29,7 @@ def _copy_files(root: Path, target: Path) -> None:
 
 def _write_files(context: Context) -> int:
     target = Path(context.arguments[0] if context.arguments else "deploy")
-    root = next((path for path in _ROOTS if (path / "deploy").is_dir()), _PACKAGE)
+    root = next((path for path in _SOURCE_ROOTS if (path / "deploy").is_dir()), _PACKAGE_DIRECTORY)
     try:
         if target.exists() and any(target.iterdir()):
             raise CommandFailed(f'Error writing the deployment files: "{target}" is not empty', USAGE_ERROR)

@@ -11,34 +11,36 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import show_long_wait
 
-FAILURES: Final = 1
-WARNINGS: Final = 2
-NO_CONFIG: Final = 3
-INTERNAL: Final = 4
+EXIT_FAILURES: Final = 1
+EXIT_WARNINGS: Final = 2
+EXIT_NO_CONFIG: Final = 3
+EXIT_INTERNAL_ERROR: Final = 4
 
 
 def _run_diagnose(context: Context) -> int:
     paths = context.flags.get_list("config")
     if not paths:
-        raise CommandFailed("Must specify a configuration file using -config.", NO_CONFIG)
+        raise CommandFailed("Must specify a configuration file using -config.", EXIT_NO_CONFIG)
     try:
         diagnosis = import_module("strongroom_node.server.diagnosis")
     except ImportError as error:
-        raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", INTERNAL) from error
-    skipped = context.flags.get_list("skip")
-    for name in skipped:
+        raise CommandFailed(
+            f"The server's parts are not installed here: {error.name} is missing.", EXIT_INTERNAL_ERROR
+        ) from error
+    skipped_checks = context.flags.get_list("skip")
+    for name in skipped_checks:
         if name not in diagnosis.CHECKS and name != "initialize":
             context.streams.print_stderr(
                 f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
             )
     with show_long_wait(context.streams.stderr, "Running the checks"):
-        findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped)
+        findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped_checks)
     if context.format != "table":
         print_value(context, [{name: getattr(finding, name) for name in finding.__slots__} for finding in findings])
     else:
         _print_findings(context, findings)
     statuses = {finding.status for finding in findings}
-    return FAILURES if "failure" in statuses else WARNINGS if "warning" in statuses else OK
+    return EXIT_FAILURES if "failure" in statuses else EXIT_WARNINGS if "warning" in statuses else OK
 
 
 def _print_findings(context: Context, findings: list[Any]) -> None:

@@ -12,7 +12,7 @@ from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.drill.load import TIMEOUT_SECONDS, LoadGenerator
+from strongroom_node.cli.drill.load import REQUEST_TIMEOUT_SECONDS, LoadGenerator
 from strongroom_node.cli.drill.report import build_report, format_report
 from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
@@ -20,12 +20,12 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
-PATH: Final = "sys/drill"
-FAILED: Final = 1
+API_PATH: Final = "sys/drill"
+EXIT_FAILED: Final = 1
 SILENCE_SECONDS_MAX: Final = 30
 POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0
-"""Short, because a load balancer may pass a poll to the silent node."""
+"""Short, because a load balancer may route a poll to the unresponsive node."""
 
 SETTLE_SECONDS: Final = 2.0
 """How long the load continues after the fault, to catch a second election when the drilled node rejoins."""
@@ -74,10 +74,10 @@ def _run_drill(context: Context) -> int:
     try:
         client = context.create_client().with_settings(wrap_ttl="")
         if client.is_dry_run:
-            context.call("", "POST", PATH, request)
+            context.call("", "POST", API_PATH, request)
         return _plan_and_run(context, client, request)
     except CommandFailed as error:
-        error.code = FAILED  # the usual code of a server error means "pending" here
+        error.code = EXIT_FAILED  # the usual code of a server error means "pending" here
         raise
 
 
@@ -97,7 +97,7 @@ def _build_request(context: Context) -> Body:
 
 
 def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
-    status = context.attempt("Error planning the drill", lambda: client.call("GET", PATH)).data()
+    status = context.attempt("Error planning the drill", lambda: client.call("GET", API_PATH)).data()
     if not status["ready"]:
         raise CommandFailed(f"Drill rejected: {status['reason']}.")
     _check_capabilities(client, status["mount"])
@@ -123,7 +123,7 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
             print_value(context, plan)
         return PENDING
     context.streams.flush()
-    drill = context.attempt("Error starting the drill", lambda: client.call("POST", PATH, request)).data()
+    drill = context.attempt("Error starting the drill", lambda: client.call("POST", API_PATH, request)).data()
     try:
         report = _measure_failover(context, clients, drill, plan["max_gap_seconds"])
     finally:
@@ -132,7 +132,7 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
         context.streams.print_line(format_report(report))
     else:
         print_value(context, {**report, "addresses": plan["addresses"]})
-    return OK if report["passed"] else FAILED
+    return OK if report["passed"] else EXIT_FAILED
 
 
 def _check_capabilities(client: SyncClient, mount: str) -> None:
@@ -148,11 +148,11 @@ def _check_capabilities(client: SyncClient, mount: str) -> None:
 
 def _choose_clients(context: Context, client: SyncClient, request: Body, status: Body) -> list[SyncClient]:
     """Create a client for each address of the load. Raises ClientError if a `-via` address does not work."""
-    client = client.with_settings(timeout_seconds=TIMEOUT_SECONDS, retries_max=0)
+    client = client.with_settings(timeout_seconds=REQUEST_TIMEOUT_SECONDS, retries_max=0)
     if addresses := context.flags.get_list("via"):
         clients = [client.with_settings(address=address) for address in addresses]
         for load_client in clients:
-            load_client.call("GET", PATH)
+            load_client.call("GET", API_PATH)
         return clients
     nodes = status["active_node"], status["api_addresses"]
     if request["kind"] != "silence" or not is_active_node(client, *nodes):
@@ -211,16 +211,16 @@ def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: LoadGene
 
 def _poll_drill(client: SyncClient, drill: Body) -> Body:
     with suppress(ClientError):
-        latest: Body | None = client.call("GET", PATH).data().get("latest")
-        if latest and latest["id"] == drill["id"]:
-            return latest
+        latest_drill: Body | None = client.call("GET", API_PATH).data().get("latest")
+        if latest_drill and latest_drill["id"] == drill["id"]:
+            return latest_drill
     return drill
 
 
 def _remove_drill_mount(context: Context, client: SyncClient, drill: Body) -> None:
     """Remove the temporary mount, or report when the cluster will remove it."""
     try:
-        client.call("DELETE", PATH)
+        client.call("DELETE", API_PATH)
     except ClientError as error:
         if isinstance(error, APIError) and error.status == 404:  # a node of an older release has taken over
             hint = f'Remove it with "{context.program} secrets disable {drill["mount"]}".'

@@ -21,21 +21,21 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.flags import Flag
 
-SILENCE_SECONDS_MAX: Final = 45.0
-"""The server pings every 15 seconds."""
+READ_TIMEOUT_SECONDS: Final = 45.0
+"""Three times the server's ping interval of 15 seconds."""
 
-RETRY_SECONDS: Final = 0.5
+RETRY_DELAY_SECONDS: Final = 0.5
 RETRIES_MAX: Final = 120
 """Consecutive failures before the command gives up: a minute, which covers a failover or a restart."""
 
 _POSITION_HEADER: Final = "X-Strongroom-Event-Position"
 _FINAL_CLOSE_CODES: Final = frozenset({4403, 4410})
-"""The token has lost its access, or the position is lost."""
+"""The token is no longer authorized, or the server cannot resume from the position."""
 
 _READ_BYTES: Final = 64 << 10
 
 
-class _Interrupted(Exception):
+class _SubscriptionInterrupted(Exception):
     """The subscription has ended, but can be resumed."""
 
 
@@ -51,11 +51,14 @@ class _Subscriber:
         self._query = query
 
     def iter_events(self) -> Iterator[str]:
-        """Yield the events of one connection. Always ends with _Interrupted, CommandFailed or ClientError."""
+        """Yield the events of one connection. Always ends with an exception.
+
+        Raises _SubscriptionInterrupted, CommandFailed or ClientError.
+        """
         key = base64.b64encode(secrets.token_bytes(16))
         headers = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": key.decode()}
         query = {**self._query, "after": self.position} if self.position else self._query
-        connection, response = self._client.upgrade(self._path, query, headers, SILENCE_SECONDS_MAX)
+        connection, response = self._client.upgrade(self._path, query, headers, READ_TIMEOUT_SECONDS)
         with closing(connection), response:
             if response.headers.get("Sec-WebSocket-Accept", "").encode() != generate_accept_token(key):
                 raise CommandFailed("Error subscribing: the server did not accept the WebSocket")
@@ -69,7 +72,7 @@ class _Subscriber:
             try:
                 websocket.receive_data(response.fp.read1(_READ_BYTES) or None)
             except OSError as error:
-                raise _Interrupted(str(error)) from error
+                raise _SubscriptionInterrupted(str(error)) from error
             for event in websocket.events():
                 if isinstance(event, websocket_events.TextMessage):
                     message += event.data
@@ -79,16 +82,16 @@ class _Subscriber:
                         self.position, message = self.position and json.loads(message)["id"], ""
                 elif isinstance(event, websocket_events.Ping):
                     self.position = self.position and event.payload.decode(errors="replace")
-                    _reply(sock, websocket, event.response())
+                    _send_control_frame(sock, websocket, event.response())
                 elif isinstance(event, websocket_events.CloseConnection):
-                    _reply(sock, websocket, websocket_events.CloseConnection(1000))
+                    _send_control_frame(sock, websocket, websocket_events.CloseConnection(1000))
                     reason = event.reason or "the connection was closed"
                     if event.code in _FINAL_CLOSE_CODES:
                         raise CommandFailed(f"The subscription has ended: {reason}")
-                    raise _Interrupted(reason)
+                    raise _SubscriptionInterrupted(reason)
 
 
-def _reply(sock: socket.socket, websocket: Connection, event: websocket_events.Event) -> None:
+def _send_control_frame(sock: socket.socket, websocket: Connection, event: websocket_events.Event) -> None:
     """Send a control frame if that is still possible. The next read reports a broken connection."""
     with suppress(OSError, LocalProtocolError):
         sock.sendall(websocket.send(event))
@@ -97,7 +100,7 @@ def _reply(sock: socket.socket, websocket: Connection, event: websocket_events.E
 def _is_temporary(error: Exception) -> bool:
     if isinstance(error, APIError):
         return error.status >= 500 or error.status == 429
-    return isinstance(error, _Interrupted) or (isinstance(error, ConnectionFailed) and error.is_retryable)
+    return isinstance(error, _SubscriptionInterrupted) or (isinstance(error, ConnectionFailed) and error.is_retryable)
 
 
 def _subscribe(context: Context) -> int:
@@ -116,7 +119,7 @@ def _subscribe(context: Context) -> int:
                 streams.flush()
         except DryRun:
             raise
-        except (ClientError, _Interrupted) as error:
+        except (ClientError, _SubscriptionInterrupted) as error:
             if not (subscriber.has_connected and subscriber.position and _is_temporary(error)):
                 raise CommandFailed(f"Error subscribing: {error}") from error
             if subscriber.failure_count >= RETRIES_MAX:
@@ -124,7 +127,7 @@ def _subscribe(context: Context) -> int:
             if not subscriber.failure_count:
                 streams.print_stderr(f"Resuming after {subscriber.position}: {error}")
             subscriber.failure_count += 1
-            time.sleep(RETRY_SECONDS)
+            time.sleep(RETRY_DELAY_SECONDS)
 
 
 SUBSCRIBE: Final = Command(

@@ -29,18 +29,18 @@ STATUS_KEYS: Final = (
     "otp",
     "otp_length",
 )
-OTP_GENERATED: Final = (
+OTP_GENERATED_NOTICE: Final = (
     "A One-Time-Password has been generated for you and is shown in the OTP field. You will need this value to decode "
     "the resulting root token, so keep it safe."
 )
-NOT_STARTED: Final = (
+NOT_STARTED_MESSAGE: Final = (
     'No root generation is in progress. Start a root generation by running "{program} operator generate-root -init". '
 )
-OTP_LENGTH: Final = (
+OTP_LENGTH_HINT: Final = (
     "If starting root generation using the OTP method and generating your own OTP, the length of the OTP string needs "
     "to be {length} characters in length."
 )
-NO_TERMINAL: Final = """An error occurred attempting to ask for the unseal key. The raw error message is
+NO_TERMINAL_MESSAGE: Final = """An error occurred attempting to ask for the unseal key. The raw error message is
 shown below, but usually this is because you attempted to pipe a value into the
 command or you are executing outside of a terminal (tty). If you want to pipe
 the value, pass "-" as the argument to read from stdin. The raw error was:  {error}"""
@@ -88,11 +88,14 @@ def _generate_otp(context: Context) -> int:
 
 
 def _print_decoded_token(context: Context) -> int:
-    encoded, otp = context.streams.resolve_argument(context.flags.get_string("decode")), context.flags.get_string("otp")
+    encoded_token, otp = (
+        context.streams.resolve_argument(context.flags.get_string("decode")),
+        context.flags.get_string("otp"),
+    )
     if not otp:
         raise UsageFailed("Missing otp: use -otp to supply it")
     try:
-        token = decode_token(encoded, otp)
+        token = decode_token(encoded_token, otp)
     except ValueError as error:
         raise UsageFailed(f"Error decoding root token: {error}") from error
     if context.format != "table":
@@ -123,16 +126,16 @@ def _start_attempt(context: Context) -> int:
         body = {"pgp_key": read_key("pgp-key", flags.get_string("pgp-key"))}
     status = context.call("Error initializing root generation", "PUT", f"{_select_path(context)}/attempt", body).data()
     if context.format == "table" and status.get("otp"):
-        context.streams.print_stderr(wrap_text(OTP_GENERATED, 0))
+        context.streams.print_stderr(wrap_text(OTP_GENERATED_NOTICE, 0))
     return _print_status(context, status)
 
 
 def _submit_share(context: Context) -> int:
     status = _read_attempt(context)
     if not status.get("started"):
-        hint = wrap_text(NOT_STARTED.format(program=context.program).strip(), 0)
+        hint = wrap_text(NOT_STARTED_MESSAGE.format(program=context.program).strip(), 0)
         length = status.get("otp_length") or OTP_LENGTH_DEFAULT
-        raise UsageFailed(f"{hint}\n{wrap_text(OTP_LENGTH.format(length=length), 0)}")
+        raise UsageFailed(f"{hint}\n{wrap_text(OTP_LENGTH_HINT.format(length=length), 0)}")
     nonce, key = context.flags.get_string("nonce"), read_share(context, format_go_value(status.get("nonce", "")))
     if not context.arguments:
         nonce = format_go_value(status.get("nonce", ""))
@@ -154,7 +157,7 @@ def read_share(context: Context, nonce: str) -> str:
     try:
         return context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
     except NotTerminal as error:
-        raise UsageFailed(NO_TERMINAL.format(error=error)) from error
+        raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
 
 def _print_status(context: Context, status: Body) -> int:
@@ -173,14 +176,14 @@ def _print_status(context: Context, status: Body) -> int:
 
 def _select_optional_rows(status: Body) -> list[tuple[str, str]]:
     has_token = bool(status.get("encoded_token"))
-    names: list[tuple[str, Any]] = [
+    titles: list[tuple[str, Any]] = [
         ("pgp_fingerprint", "PGP Fingerprint"),
         ("encoded_token", "Encoded Token"),
         ("encoded_root_token", "" if has_token else "Root Token"),
         ("otp", "OTP"),
         ("otp_length", "OTP Length"),
     ]
-    return [(key, title) for key, title in names if title and status.get(key)]
+    return [(key, title) for key, title in titles if title and status.get(key)]
 
 
 _OPTIONS: Final = (

@@ -14,26 +14,26 @@ from strongroom_node.cli.output import print_unrecoverable_output, print_value, 
 
 SHARES_DEFAULT: Final = 5
 THRESHOLD_DEFAULT: Final = 3
-_COMMON: Final = "Common Options"
-_RECOVERY: Final = "HSM and Seal Options"
-INITIALIZED: Final = (
+_COMMON_SECTION: Final = "Common Options"
+_RECOVERY_SECTION: Final = "HSM and Seal Options"
+INITIALIZED_NOTICE: Final = (
     "Vault initialized with {shares} key shares and a key threshold of {threshold}. Please securely distribute the "
     "key shares printed above. When the Vault is re-sealed, restarted, or stopped, you must supply at least "
     "{threshold} of these keys to unseal it before it can start servicing requests."
 )
-NOT_STORED: Final = (
+ROOT_KEY_NOT_STORED_NOTICE: Final = (
     "Vault does not store the generated root key. Without at least {threshold} keys to reconstruct the root key, "
     "Vault will remain permanently sealed!"
 )
-REKEY: Final = (
+REKEY_HINT: Final = (
     "It is possible to generate new unseal keys, provided you have a quorum of existing unseal keys shares. "
     'See "{program} operator rekey" for more information.'
 )
-RECOVERY: Final = (
+RECOVERY_KEYS_NOTICE: Final = (
     "Recovery key initialized with {shares} key shares and a key threshold of {threshold}. Please securely "
     "distribute the key shares printed above."
 )
-NO_ROOT_TOKEN: Final = (
+NO_ROOT_TOKEN_MESSAGE: Final = (
     "Error initializing: the server created its keys but no root token. Keep any keys printed above; "
     '"{program} operator generate-root" needs them.'
 )
@@ -42,15 +42,15 @@ NO_ROOT_TOKEN: Final = (
 def _run_init(context: Context) -> int:
     if context.flags.get_bool("status"):
         return _print_init_status(context)
-    seal = context.call("", "GET", "sys/seal-status", ignore_dry_run=True).data()
-    is_auto_unseal = bool(seal.get("recovery_seal"))
+    seal_status = context.call("", "GET", "sys/seal-status", ignore_dry_run=True).data()
+    is_auto_unseal = bool(seal_status.get("recovery_seal"))
     body = build_init_body(context, is_auto_unseal=is_auto_unseal)
     response = context.call("Error initializing", "PUT", "sys/init", body).data()
     result = _build_result(response, body, is_auto_unseal=is_auto_unseal)
     code = print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, result))
     print_warnings(context, _coerce_strings(response.get("warnings")))
     if not result["root_token"]:
-        raise CommandFailed(wrap_text(NO_ROOT_TOKEN.format(program=context.program), 0))
+        raise CommandFailed(wrap_text(NO_ROOT_TOKEN_MESSAGE.format(program=context.program), 0))
     return code
 
 
@@ -66,13 +66,13 @@ def _print_keys(context: Context, result: Body) -> int:
     context.streams.print_line(f"\nInitial Root Token: {result['root_token']}")
     counts = {"shares": result["unseal_shares"], "threshold": result["unseal_threshold"]}
     if result["unseal_keys_b64"] and counts["shares"]:
-        for text in (INITIALIZED, NOT_STORED, REKEY):
+        for text in (INITIALIZED_NOTICE, ROOT_KEY_NOT_STORED_NOTICE, REKEY_HINT):
             context.streams.print_line("\n" + wrap_text(text.format(**counts, program=context.program), 0))
     else:
         context.streams.print_line("\nSuccess! Vault is initialized")
     if result["recovery_keys_b64"]:
         counts = {"shares": result["recovery_keys_shares"], "threshold": result["recovery_keys_threshold"]}
-        context.streams.print_line("\n" + wrap_text(RECOVERY.format(**counts), 0))
+        context.streams.print_line("\n" + wrap_text(RECOVERY_KEYS_NOTICE.format(**counts), 0))
     return OK
 
 
@@ -89,7 +89,7 @@ def build_init_body(context: Context, *, is_auto_unseal: bool) -> Body:
         key_count = flags.get_int(key_flag) if flags.is_provided(key_flag) else 0 if is_auto_unseal else default
         recovery_count = flags.get_int(recovery_flag) if flags.is_provided(recovery_flag) else key_count or default
         counts |= {f"secret_{name}": key_count, f"recovery_{name}": recovery_count if is_auto_unseal else 0}
-    root_key = flags.get_string("root-token-pgp-key")
+    root_token_pgp_file = flags.get_string("root-token-pgp-key")
     body: Body = {
         "secret_shares": counts["secret_shares"],
         "secret_threshold": counts["secret_threshold"],
@@ -97,7 +97,7 @@ def build_init_body(context: Context, *, is_auto_unseal: bool) -> Body:
         "recovery_shares": counts["recovery_shares"],
         "recovery_threshold": counts["recovery_threshold"],
         "recovery_pgp_keys": read_keys("recovery-pgp-keys", flags.get_list("recovery-pgp-keys")) or None,
-        "root_token_pgp_key": read_key("root-token-pgp-key", root_key) if root_key else "",
+        "root_token_pgp_key": read_key("root-token-pgp-key", root_token_pgp_file) if root_token_pgp_file else "",
     }
     if flags.is_provided("stored-shares"):
         body["stored_shares"] = flags.get_int("stored-shares")
@@ -105,16 +105,16 @@ def build_init_body(context: Context, *, is_auto_unseal: bool) -> Body:
 
 
 def _build_result(response: Body, body: Body, *, is_auto_unseal: bool) -> Body:
-    keys = _coerce_strings(response.get("keys_base64"))
-    recovery = _coerce_strings(response.get("recovery_keys_base64"))
+    unseal_keys = _coerce_strings(response.get("keys_base64"))
+    recovery_keys = _coerce_strings(response.get("recovery_keys_base64"))
     return {
-        "unseal_keys_b64": keys,
+        "unseal_keys_b64": unseal_keys,
         "unseal_keys_hex": _coerce_strings(response.get("keys")),
         "unseal_shares": 1 if is_auto_unseal else body["secret_shares"],
         "unseal_threshold": 1 if is_auto_unseal else body["secret_threshold"],
-        "recovery_keys_b64": recovery,
+        "recovery_keys_b64": recovery_keys,
         "recovery_keys_hex": _coerce_strings(response.get("recovery_keys"))
-        or [_convert_to_hex(key) for key in recovery],
+        or [_convert_to_hex(key) for key in recovery_keys],
         "recovery_keys_shares": body["recovery_shares"],
         "recovery_keys_threshold": body["recovery_threshold"],
         "root_token": str(response.get("root_token") or ""),
@@ -164,7 +164,7 @@ With an auto-unseal seal the shares are recovery keys.
             kind="int",
             default="5",
             aliases=("n",),
-            section=_COMMON,
+            section=_COMMON_SECTION,
         ),
         Flag(
             "key-threshold",
@@ -172,40 +172,47 @@ With an auto-unseal seal the shares are recovery keys.
             kind="int",
             default="3",
             aliases=("t",),
-            section=_COMMON,
+            section=_COMMON_SECTION,
         ),
         Flag(
             "pgp-keys",
             "Files with public keys to encrypt the unseal keys with, one for each share, with commas.",
             kind="strings",
-            section=_COMMON,
+            section=_COMMON_SECTION,
         ),
-        Flag("root-token-pgp-key", "A file with a public key to encrypt the root token with.", section=_COMMON),
+        Flag("root-token-pgp-key", "A file with a public key to encrypt the root token with.", section=_COMMON_SECTION),
         Flag(
-            "status", "Only report whether the server is initialized: exit code 0 or 2.", kind="bool", section=_COMMON
+            "status",
+            "Only report whether the server is initialized: exit code 0 or 2.",
+            kind="bool",
+            section=_COMMON_SECTION,
         ),
         Flag(
-            "recovery-shares", "Number of recovery key shares to generate.", kind="int", default="5", section=_RECOVERY
+            "recovery-shares",
+            "Number of recovery key shares to generate.",
+            kind="int",
+            default="5",
+            section=_RECOVERY_SECTION,
         ),
         Flag(
             "recovery-threshold",
             "Number of recovery shares required to authorize an operation.",
             kind="int",
             default="3",
-            section=_RECOVERY,
+            section=_RECOVERY_SECTION,
         ),
         Flag(
             "recovery-pgp-keys",
             "Files with public keys to encrypt the recovery keys with.",
             kind="strings",
-            section=_RECOVERY,
+            section=_RECOVERY_SECTION,
         ),
         Flag(
             "stored-shares",
             "Has no effect; accepted for compatibility.",
             kind="int",
             default="1",
-            section=_RECOVERY,
+            section=_RECOVERY_SECTION,
             is_hidden=True,
         ),
     ),

@@ -43,8 +43,8 @@ def print_path(context: Context, title: str, path: str) -> None:
 def report_missing_version(context: Context, kv: KVPath, version: int) -> int:
     """Report that a version does not exist and how to list the versions, and return exit code 2."""
     code = report_no_value(context, kv.build_v2_path("data"))
-    listing = f"{context.program} kv metadata get {kv.v1_path}"
-    context.streams.print_stderr(f'Version {version} was requested. To list the versions: "{listing}"')
+    list_command = f"{context.program} kv metadata get {kv.v1_path}"
+    context.streams.print_stderr(f'Version {version} was requested. To list the versions: "{list_command}"')
     return code
 
 
@@ -193,14 +193,16 @@ def _patch_by_read_modify_write(context: Context, kv: KVPath, data: Body) -> int
     path = kv.build_v2_path("data")
     secret = read_version_for_update(context, path)
     body = (secret.data if secret is not None else None) or {}
-    current, metadata = body.get("data"), body.get("metadata")
-    if not isinstance(current, dict) or not isinstance(metadata, dict):
+    current_data, metadata = body.get("data"), body.get("metadata")
+    if not isinstance(current_data, dict) or not isinstance(metadata, dict):
         return report_no_value(context, path)
-    removed = {key for key, value in data.items() if value is None}  # stored nulls are preserved
-    merged: dict[str, Any] = {key: value for key, value in {**current, **data}.items() if key not in removed}
+    removed_keys = {key for key, value in data.items() if value is None}  # stored nulls are preserved
+    merged_data: dict[str, Any] = {
+        key: value for key, value in {**current_data, **data}.items() if key not in removed_keys
+    }
     cas = context.flags.get_int("cas")
     return _write_version(
-        context, kv, {"data": merged, "options": {"cas": cas if cas > 0 else metadata.get("version")}}
+        context, kv, {"data": merged_data, "options": {"cas": cas if cas > 0 else metadata.get("version")}}
     )
 
 

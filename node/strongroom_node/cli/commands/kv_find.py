@@ -12,7 +12,7 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
-PAGE_RESULTS: Final = 1000
+PAGE_RESULTS_MAX: Final = 1000
 """The server's maximum per response."""
 
 
@@ -36,13 +36,13 @@ def _find_secrets(context: Context) -> int:
 
 
 def _fetch_results(context: Context, query: dict[str, Any], limit: int) -> tuple[list[dict[str, Any]], bool]:
-    """Follow the cursors until `limit` results (0: all) have arrived. Also return whether there may be more."""
+    """Fetch pages until `limit` results (0: all) have arrived. Also return whether there may be more."""
     results: list[dict[str, Any]] = []
     cursor = ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:
             progress.show_count("Searching", len(results), "results")
-            page_size = min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS
+            page_size = min(PAGE_RESULTS_MAX, limit - len(results)) if limit else PAGE_RESULTS_MAX
             body = {**query, "after": cursor, "limit": page_size}
             data = context.call("Error searching secrets", "PUT", "sys/search", body).data()
             results += data.get("results", [])
@@ -53,8 +53,8 @@ def _fetch_results(context: Context, query: dict[str, Any], limit: int) -> tuple
 
 def _format_result(result: dict[str, Any]) -> list[str]:
     version = f"{result['version'] or ''}{' (deleted)' if result['deleted'] else ''}"
-    updated = result["updated_time"]
-    return [escape_controls(result["path"]), version, f"{updated[:19]}Z" if updated else ""]
+    updated_time = result["updated_time"]
+    return [escape_controls(result["path"]), version, f"{updated_time[:19]}Z" if updated_time else ""]
 
 
 FIND: Final = Command(

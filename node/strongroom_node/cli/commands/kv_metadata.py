@@ -15,7 +15,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
 
 _SECTION: Final = "Common Options"
-SETTINGS: Final = (
+SETTING_FLAGS: Final = (
     Flag("cas-required", "Whether every write must carry the version it replaces.", kind="*bool", section=_SECTION),
     Flag("custom-metadata", "A key=value note about the key. May be repeated.", kind="key=value", section=_SECTION),
     Flag("delete-version-after", "Time after which a version is deleted.", kind="duration", section=_SECTION),
@@ -44,10 +44,10 @@ def _get_metadata(context: Context) -> int:
     versions = data.pop("versions", None)
     print_path(context, "Metadata Path", path)
     print_block(context, "Metadata", data)
-    numbers = versions if isinstance(versions, dict) else {}
-    for number in sorted(numbers, key=lambda text: (len(text), text)):
+    versions_by_number = versions if isinstance(versions, dict) else {}
+    for number in sorted(versions_by_number, key=lambda text: (len(text), text)):
         context.streams.print_line()
-        print_block(context, f"Version {number}", _format_authors(numbers[number]))
+        print_block(context, f"Version {number}", _format_authors(versions_by_number[number]))
     return OK
 
 
@@ -116,7 +116,7 @@ PUT: Final = Command(
 
     $ vault kv metadata put -mount=secret -max-versions=5 -custom-metadata=owner=ann app""",
     _put_metadata,
-    flags=(FORMAT, *SETTINGS, MOUNT),
+    flags=(FORMAT, *SETTING_FLAGS, MOUNT),
     arguments_min=1,
     arguments_max=1,
     completes="paths",
@@ -129,7 +129,7 @@ PATCH: Final = Command(
     _patch_metadata,
     flags=(
         FORMAT,
-        *SETTINGS,
+        *SETTING_FLAGS,
         MOUNT,
         Flag("remove-custom-metadata", "A note to remove. May be repeated.", kind="strings", section=_SECTION),
     ),

@@ -41,7 +41,7 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
 
 
 def _run_batches(context: Context, phase: str, body: dict[str, Any], total: int) -> dict[str, int]:
-    """Follow the cursors to the end, and return the numbers of secrets and versions. An atomic move has one batch."""
+    """Run all batches, and return the numbers of secrets and versions. An atomic move has one batch."""
     counts, cursor = {"secrets": 0, "versions": 0}, ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:

@@ -19,7 +19,7 @@ from strongroom_node.cli.times import parse_time_flag
 
 _ERROR_PREFIX: Final = "Error undoing changes"
 _MOVE_HINT: Final = "Undo does not reverse a move. To do that, move the secrets back."
-_ACTIONS: Final = {
+_ACTION_DESCRIPTIONS: Final = {
     "roll_back": "write version {version}{source} again, as version {new_version}",
     "undelete": "undelete version {version}",
     "delete": "delete version {version} (can be undeleted)",
@@ -55,7 +55,7 @@ def _undo_changes(context: Context) -> int:
 
 
 def _apply_plan(context: Context, fields: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:
-    """Follow the cursors to the end. Return the first response, which has all problems, with the changes of all."""
+    """Apply all batches. Return the first response, which lists all problems, with the changes of every batch."""
     total, results = len(plan["changes"]) + plan["remaining"], list[dict[str, Any]]()
     with ProgressLine(context.streams.stderr) as progress:
         while not results or results[-1]["remaining"]:
@@ -114,18 +114,20 @@ def _describe_change(change: dict[str, Any]) -> str:
     steps = [f"restore from the {change['restored_from']}"] if change["restored_from"] else []
     if change["action"]:
         source = " of the snapshot" if change["from_snapshot"] else ""
-        steps.append(_ACTIONS[change["action"]].format(**change, source=source))
+        steps.append(_ACTION_DESCRIPTIONS[change["action"]].format(**change, source=source))
     if change["custom_metadata"]:
         steps.append("restore the custom metadata")
     return ", then ".join(steps)
 
 
 def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
-    skipped = f" Skipped {format_count(result['problem_count'], 'problem')}." if result["problem_count"] else ""
+    skipped_note = f" Skipped {format_count(result['problem_count'], 'problem')}." if result["problem_count"] else ""
     if is_applied:
-        return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped}"
+        return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped_note}"
     return (
-        "To do it, repeat the command with -yes." if result["changes"] else f"Nothing to change.{skipped}\n{_MOVE_HINT}"
+        "To do it, repeat the command with -yes."
+        if result["changes"]
+        else f"Nothing to change.{skipped_note}\n{_MOVE_HINT}"
     )
 
 

@@ -69,12 +69,12 @@ def _roll_back_secret(context: Context) -> int:
     if kv.version != 2:
         raise CommandFailed("K/V engine mount must be version 2 for rollback support")
     path = kv.build_v2_path("data")
-    latest = read_version_for_update(context, path)
-    metadata = ((latest.data if latest else None) or {}).get("metadata")
+    latest_secret = read_version_for_update(context, path)
+    metadata = ((latest_secret.data if latest_secret else None) or {}).get("metadata")
     if not isinstance(metadata, dict) or "version" not in metadata:
         return report_no_value(context, path)
-    target = read_version_for_update(context, path, version)
-    body = (target.data if target else None) or {}
+    target_secret = read_version_for_update(context, path, version)
+    body = (target_secret.data if target_secret else None) or {}
     data, version_metadata = body.get("data"), body.get("metadata")
     if isinstance(version_metadata, dict) and version_metadata.get("destroyed"):
         raise CommandFailed("Cannot roll back to a version that has been destroyed")
@@ -82,8 +82,8 @@ def _roll_back_secret(context: Context) -> int:
         raise CommandFailed("Cannot roll back to a version that has been deleted")
     if not isinstance(data, dict):
         return report_missing_version(context, kv, version)
-    write = {"data": data, "options": {"cas": metadata["version"]}}
-    secret = context.call(f"Error writing data to {path}", "PUT", path, write).envelope()
+    write_body = {"data": data, "options": {"cas": metadata["version"]}}
+    secret = context.call(f"Error writing data to {path}", "PUT", path, write_body).envelope()
     return print_secret(context, secret)
 
 

@@ -17,25 +17,25 @@ def _require_lease_id(context: Context) -> str:
 
 
 def _look_up_lease(context: Context) -> int:
-    lease = _require_lease_id(context)
-    reply = context.call(f"error looking up lease id {lease}", "PUT", "sys/leases/lookup", {"lease_id": lease})
+    lease_id = _require_lease_id(context)
+    reply = context.call(f"error looking up lease id {lease_id}", "PUT", "sys/leases/lookup", {"lease_id": lease_id})
     return print_secret(context, reply.envelope())
 
 
 def _renew_lease(context: Context) -> int:
     # The two-argument form predates Vault 0.9.2: the second argument is the increment in seconds.
-    lease, increment = _require_lease_id(context), context.flags.get_int("increment") // SECOND
+    lease_id, increment = _require_lease_id(context), context.flags.get_int("increment") // SECOND
     if len(context.arguments) == 2:
         if not context.arguments[1].isdigit():
             raise UsageFailed(f"Invalid increment: {context.arguments[1]}")
         increment = int(context.arguments[1])
-    body = {"increment": increment, "lease_id": lease}
-    return print_secret(context, context.call(f"Error renewing {lease}", "PUT", "sys/leases/renew", body).envelope())
+    body = {"increment": increment, "lease_id": lease_id}
+    return print_secret(context, context.call(f"Error renewing {lease_id}", "PUT", "sys/leases/renew", body).envelope())
 
 
 def _revoke_lease(context: Context) -> int:
     flags = context.flags
-    lease = context.arguments[0]
+    lease_id = context.arguments[0]
     is_prefix, is_forced, is_sync = flags.get_bool("prefix"), flags.get_bool("force"), flags.get_bool("sync")
     if is_forced and not is_prefix:
         raise UsageFailed("Specifying -force requires also specifying -prefix")
@@ -43,17 +43,19 @@ def _revoke_lease(context: Context) -> int:
         context.streams.print_stderr(
             "Warning! Force-removing leases can cause Vault to become out of sync with\nsecret engines!",
         )
-        context.call(f"Error force revoking leases with prefix {lease}", "PUT", f"sys/leases/revoke-force/{lease}")
-        context.streams.print_line(f"Success! Force revoked any leases with prefix: {lease}")
+        context.call(
+            f"Error force revoking leases with prefix {lease_id}", "PUT", f"sys/leases/revoke-force/{lease_id}"
+        )
+        context.streams.print_line(f"Success! Force revoked any leases with prefix: {lease_id}")
         return OK
     kind, description = ("revoke-prefix", "leases with prefix ") if is_prefix else ("revoke", "lease ")
-    context.call(f"Error revoking {description}{lease}", "PUT", f"sys/leases/{kind}/{lease}", {"sync": is_sync})
+    context.call(f"Error revoking {description}{lease_id}", "PUT", f"sys/leases/{kind}/{lease_id}", {"sync": is_sync})
     if not is_sync:
         context.streams.print_line("All revocation operations queued successfully!")
     elif is_prefix:
-        context.streams.print_line(f"Success! Revoked any leases with prefix: {lease}")
+        context.streams.print_line(f"Success! Revoked any leases with prefix: {lease_id}")
     else:
-        context.streams.print_line(f"Success! Revoked lease: {lease}")
+        context.streams.print_line(f"Success! Revoked lease: {lease_id}")
     return OK
 
 

@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
 
-_COUNTS: Final = {
+_COUNT_COLUMNS: Final = {
     "Tokens": "tokens",
     "Secrets": "secrets",
     "Issued Last Hour": "issued_last_hour",
@@ -57,7 +57,7 @@ def _fetch_owners(context: Context) -> list[dict[str, Any]]:
             if total is None:
                 owners[owner_id] = {"id": owner_id, **owner}
                 continue
-            for name in ("leases", *_COUNTS.values()):
+            for name in ("leases", *_COUNT_COLUMNS.values()):
                 total[name] += owner[name]
             total["paths"] = dict(Counter(total["paths"]) + Counter(owner["paths"]))
     return sorted((owner for owner in owners.values() if owner["leases"]), key=lambda owner: -owner["leases"])
@@ -80,9 +80,10 @@ def _list_owners(context: Context) -> int:
         context.streams.print_line("There are no leases that this token may see.")
         return OK
     rows = [
-        [owner["id"], format_owner_name(owner), *(f"{owner[name]:,}" for name in _COUNTS.values())] for owner in owners
+        [owner["id"], format_owner_name(owner), *(f"{owner[name]:,}" for name in _COUNT_COLUMNS.values())]
+        for owner in owners
     ]
-    context.streams.print_table(("ID", "Owner", *_COUNTS), rows)
+    context.streams.print_table(("ID", "Owner", *_COUNT_COLUMNS), rows)
     return OK
 
 

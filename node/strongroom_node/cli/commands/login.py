@@ -17,25 +17,25 @@ from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import get_secret_field, print_secret
 
-UNKNOWN_METHOD: Final = (
+UNKNOWN_METHOD_MESSAGE: Final = (
     'Unknown auth method: {method}. Use "{program} auth list" to see the complete list of auth methods. '
     "Additionally, some auth methods are only available via the HTTP API."
 )
-TOKEN_IS_SET: Final = (
+TOKEN_VARIABLE_WARNING: Final = (
     "WARNING! The VAULT_TOKEN environment variable is set! The value of this variable will take precedence; "
     "if this is unwanted please unset VAULT_TOKEN or update its value accordingly."
 )
-NOT_STORED: Final = (
+NOT_STORED_NOTICE: Final = (
     "The token was not stored in token helper. Set the VAULT_TOKEN environment variable or pass the token below "
     "with each request to Vault."
 )
-NOT_PERSISTED: Final = "Authentication was successful, but the token was not persisted."
-TOKEN_DISPLAYED: Final = " The resulting token is shown below for your records."
-DONE: Final = (
+STORE_FAILED_NOTICE: Final = "Authentication was successful, but the token was not persisted."
+TOKEN_DISPLAYED_NOTICE: Final = " The resulting token is shown below for your records."
+SUCCESS_MESSAGE: Final = (
     "Success! You are now authenticated. The token information displayed below is already stored in the token "
     'helper. You do NOT need to run "{program} login" again. Future Vault requests will automatically use this token.'
 )
-DONE_NOT_STORED: Final = "Success! You are now authenticated. The token information is displayed below."
+SUCCESS_NOT_STORED_MESSAGE: Final = "Success! You are now authenticated. The token information is displayed below."
 
 
 def _run_login(context: Context) -> int:
@@ -43,7 +43,7 @@ def _run_login(context: Context) -> int:
     method = flags.get_string("method")
     login_method = METHODS.get(method)
     if login_method is None:
-        raise UsageFailed(wrap_text(UNKNOWN_METHOD.format(method=method, program=context.program), 0))
+        raise UsageFailed(wrap_text(UNKNOWN_METHOD_MESSAGE.format(method=method, program=context.program), 0))
     client = context.create_client()
     credentials = _parse_credentials(context, method)
     is_token_only = flags.get_bool("token-only")
@@ -70,7 +70,7 @@ def _run_login(context: Context) -> int:
         and secret.auth is not None
         and not (is_token_only or flags.get_string("field") or context.format != "table")
     ):
-        context.streams.print_stderr(wrap_text(NOT_STORED, 0) + "\n")
+        context.streams.print_stderr(wrap_text(NOT_STORED_NOTICE, 0) + "\n")
     return _print_login(context, secret, is_token_only=is_token_only, is_stored=is_stored)
 
 
@@ -110,11 +110,13 @@ def _store_token(context: Context, secret: ResponseEnvelope) -> bool:
     try:
         context.load_token_helper().store(token)
     except ClientError as error:
-        token_notice = "" if context.flags.get_bool("no-print") else TOKEN_DISPLAYED
-        context.streams.print_stderr(f"Error storing token: {error}\n\n{wrap_text(NOT_PERSISTED + token_notice, 0)}\n")
+        token_notice = "" if context.flags.get_bool("no-print") else TOKEN_DISPLAYED_NOTICE
+        context.streams.print_stderr(
+            f"Error storing token: {error}\n\n{wrap_text(STORE_FAILED_NOTICE + token_notice, 0)}\n"
+        )
         return False
     if variable(context.environment, "TOKEN"):
-        context.streams.print_stderr(wrap_text(TOKEN_IS_SET, 0) + "\n")
+        context.streams.print_stderr(wrap_text(TOKEN_VARIABLE_WARNING, 0) + "\n")
     return True
 
 
@@ -131,7 +133,7 @@ def _print_login(context: Context, secret: ResponseEnvelope, *, is_token_only: b
         and is_stored is not None
         and not context.flags.get_string("field")
     ):
-        text = (DONE if is_stored else DONE_NOT_STORED).format(program=context.program)
+        text = (SUCCESS_MESSAGE if is_stored else SUCCESS_NOT_STORED_MESSAGE).format(program=context.program)
         context.streams.print_line(wrap_text(text, 0) + "\n")
     return print_secret(context, secret)
 

@@ -18,17 +18,17 @@ from strongroom_node.cli.commands import login_okta
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 
 
-class Method(NamedTuple):
+class LoginMethod(NamedTuple):
     """An auth method's login function and help text."""
 
     authenticate: Callable[[SyncClient, LoginCredentials], ResponseEnvelope | None]
     help: str
 
 
-PASSWORD: Final = "Password (will be hidden): "
+PASSWORD_PROMPT: Final = "Password (will be hidden): "
 
 
-def _send(client: SyncClient, request: LoginRequest) -> ResponseEnvelope | None:
+def _send_login(client: SyncClient, request: LoginRequest) -> ResponseEnvelope | None:
     return client.call("PUT", request.path, request.body).envelope()
 
 
@@ -53,12 +53,12 @@ def _log_in_with_password(client: SyncClient, credentials: LoginCredentials) -> 
     request = requests.build_password_login(
         credentials.path,
         username,
-        credentials.get_or_prompt("password", PASSWORD),
+        credentials.get_or_prompt("password", PASSWORD_PROMPT),
         passcode=values.get("passcode") or values.get("totp", ""),
         method=values.get("method", ""),
         provider=values.get("provider", ""),
     )
-    return _send(client, request)
+    return _send_login(client, request)
 
 
 def _log_in_with_ldap(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
@@ -73,21 +73,21 @@ def _log_in_with_github(client: SyncClient, credentials: LoginCredentials) -> Re
     github_token = credentials.values.get("token") or credentials.environment.get("VAULT_AUTH_GITHUB_TOKEN", "")
     token_credentials = credentials._replace(values={**credentials.values, "token": github_token})
     token = token_credentials.get_or_prompt("token", "GitHub Personal Access Token (will be hidden): ")
-    return _send(client, requests.build_github_login(credentials.path, token))
+    return _send_login(client, requests.build_github_login(credentials.path, token))
 
 
 def _log_in_with_cert(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    return _send(client, requests.build_cert_login(credentials.path, credentials.values.get("name", "")))
+    return _send_login(client, requests.build_cert_login(credentials.path, credentials.values.get("name", "")))
 
 
 def _log_in_with_approle(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     role_id, secret_id = credentials.require("role_id"), credentials.values.get("secret_id", "")
-    return _send(client, requests.build_approle_login(credentials.path, role_id, secret_id))
+    return _send_login(client, requests.build_approle_login(credentials.path, role_id, secret_id))
 
 
 def _log_in_with_jwt(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     jwt = credentials.get_or_prompt("jwt", "JWT (will be hidden): ")
-    return _send(client, requests.build_jwt_login(credentials.path, jwt, credentials.values.get("role", "")))
+    return _send_login(client, requests.build_jwt_login(credentials.path, jwt, credentials.values.get("role", "")))
 
 
 def _log_in_with_aws(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
@@ -102,14 +102,14 @@ def _log_in_with_aws(client: SyncClient, credentials: LoginCredentials) -> Respo
         except CredentialsUnavailable as error:
             raise LoginFailed(str(error)) from error
     options = {name: values.get(name, "") for name in ("role", "region", "header_value")}
-    return _send(client, build_aws_login(credentials.path, keys, time.time(), **options))
+    return _send_login(client, build_aws_login(credentials.path, keys, time.time(), **options))
 
 
 def _log_in_with_azure(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     values, role = credentials.values, credentials.require("role")
     fields = {name: values.get(name, "") for name in RESOURCE_FIELDS}
     if values.get("jwt"):
-        return _send(client, requests.build_login(credentials.path, role=role, jwt=values["jwt"], **fields))
+        return _send_login(client, requests.build_login(credentials.path, role=role, jwt=values["jwt"], **fields))
     client_id, object_id = values.get("client_id", ""), values.get("object_id", "")
     if client_id and object_id:
         raise LoginFailed("only one of 'object_id' or 'client_id' may be provided")
@@ -119,7 +119,7 @@ def _log_in_with_azure(client: SyncClient, credentials: LoginCredentials) -> Res
         request = build_azure_login(credentials.path, role, source, credentials.environment, fields)
     except CredentialsUnavailable as error:
         raise LoginFailed(str(error)) from error
-    return _send(client, request)
+    return _send_login(client, request)
 
 
 def _log_in_with_gcp(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
@@ -134,7 +134,7 @@ def _log_in_with_gcp(client: SyncClient, credentials: LoginCredentials) -> Respo
         jwt = values.get("jwt") or fetch_gcp_jwt(settings, time.time())
     except (CredentialsUnavailable, SettingsInvalid) as error:
         raise LoginFailed(str(error)) from error
-    return _send(client, requests.build_jwt_login(credentials.path, jwt, role))
+    return _send_login(client, requests.build_jwt_login(credentials.path, jwt, role))
 
 
 def _log_in_with_oidc(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
@@ -156,8 +156,8 @@ Configuration:
 
   username=<string>
       The user's name."""
-METHODS: Final[dict[str, Method]] = {
-    "token": Method(
+METHODS: Final[dict[str, LoginMethod]] = {
+    "token": LoginMethod(
         _log_in_with_token,
         """Usage: {program} login TOKEN [CONFIG K=V...]
 
@@ -174,11 +174,11 @@ Configuration:
   lookup=<bool>
       Whether to look up the token first. The default is true.""",
     ),
-    "userpass": Method(_log_in_with_password, _PASSWORD_HELP),
-    "ldap": Method(_log_in_with_ldap, _PASSWORD_HELP),
-    "radius": Method(_log_in_with_password, _PASSWORD_HELP),
-    "okta": Method(login_okta.authenticate, login_okta.HELP),
-    "github": Method(
+    "userpass": LoginMethod(_log_in_with_password, _PASSWORD_HELP),
+    "ldap": LoginMethod(_log_in_with_ldap, _PASSWORD_HELP),
+    "radius": LoginMethod(_log_in_with_password, _PASSWORD_HELP),
+    "okta": LoginMethod(login_okta.authenticate, login_okta.HELP),
+    "github": LoginMethod(
         _log_in_with_github,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -190,7 +190,7 @@ Configuration:
   token=<string>
       The personal access token.""",
     ),
-    "aws": Method(
+    "aws": LoginMethod(
         _log_in_with_aws,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -214,7 +214,7 @@ Configuration:
   role=<string>
       The role to use; by default, the one with the principal's name.""",
     ),
-    "azure": Method(
+    "azure": LoginMethod(
         _log_in_with_azure,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -242,7 +242,7 @@ Configuration:
   vmss_name=<string>, resource_id=<string>
       The identity's resource. Without these and jwt, this virtual machine.""",
     ),
-    "gcp": Method(
+    "gcp": LoginMethod(
         _log_in_with_gcp,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -270,7 +270,7 @@ Configuration:
   jwt=<string>
       A signed JWT to send instead.""",
     ),
-    "cert": Method(
+    "cert": LoginMethod(
         _log_in_with_cert,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -281,7 +281,7 @@ Configuration:
   name=<string>
       The certificate role to try; every role by default.""",
     ),
-    "approle": Method(
+    "approle": LoginMethod(
         _log_in_with_approle,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -295,7 +295,7 @@ Configuration:
   secret_id=<string>
       The role's secret, if it needs one.""",
     ),
-    "jwt": Method(
+    "jwt": LoginMethod(
         _log_in_with_jwt,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -309,7 +309,7 @@ Configuration:
   role=<string>
       The role to use.""",
     ),
-    "oidc": Method(
+    "oidc": LoginMethod(
         _log_in_with_oidc,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
@@ -340,7 +340,7 @@ Configuration:
   skip_browser=<bool>
       Show the address, and open no browser.""",
     ),
-    "kubernetes": Method(
+    "kubernetes": LoginMethod(
         _log_in_with_jwt,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 

@@ -9,11 +9,11 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
-MFA_STILL_REQUIRED: Final = (
+MFA_REQUIRED_NOTICE: Final = (
     "The login needs a second factor before there is a token. Send mfa_request_id with a passcode for one method of "
     "each constraint to sys/mfa/validate."
 )
-_PUSH_SENT: Final = "A confirmation request was sent: approve it on your device."
+_PUSH_SENT_NOTICE: Final = "A confirmation request was sent: approve it on your device."
 
 
 def complete_mfa(
@@ -29,7 +29,7 @@ def complete_mfa(
         return secret
     payload = _prompt_for_passcodes(context, _select_sole_methods(requirement), prompt_hidden)
     if not payload:
-        context.streams.print_stderr(wrap_text(MFA_STILL_REQUIRED, 0) + "\n")
+        context.streams.print_stderr(wrap_text(MFA_REQUIRED_NOTICE, 0) + "\n")
         return secret
     body = {"mfa_request_id": requirement.get("mfa_request_id"), "mfa_payload": payload}
     return client.call("PUT", "sys/mfa/validate", body).envelope()
@@ -43,7 +43,7 @@ def _prompt_for_passcodes(
     for method in methods:
         payload[str(method.get("id"))] = []
         if not method.get("uses_passcode"):
-            context.streams.print_stderr(_PUSH_SENT)
+            context.streams.print_stderr(_PUSH_SENT_NOTICE)
             continue
         prompt = f'Passcode of "{method.get("name") or method.get("id")}" ({method.get("type")}, will be hidden): '
         try:

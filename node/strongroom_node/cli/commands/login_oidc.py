@@ -21,24 +21,24 @@ from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 
-PORT: Final = "8250"
+DEFAULT_PORT: Final = "8250"
 CALLBACK_TIMEOUT_SECONDS: Final = 600.0
 """Matches the time after which the server expires a pending login."""
 FORM_BYTES_MAX: Final = 1 << 20
-CALLBACK: Final = "/oidc/callback"
+CALLBACK_PATH: Final = "/oidc/callback"
 
 SLOW_DOWN_SECONDS: Final = 5
-"""What `slow_down` adds to the poll interval (RFC 8628, section 3.5)."""
+"""The increase of the poll interval after a `slow_down` error (RFC 8628, section 3.5)."""
 
-_TIMED_OUT: Final = "the login timed out after ten minutes"
-_FALSE: Final = frozenset({"", "0", "f", "false"})
+_TIMEOUT_MESSAGE: Final = "the login timed out after ten minutes"
+_FALSE_WORDS: Final = frozenset({"", "0", "f", "false"})
 _LOGIN_PROMPT: Final = (
     "Complete the login via your OIDC provider. {how}\n\n    {url}\n\n\nWaiting for the login to complete..."
 )
-_PAGE: Final = "<!doctype html><meta charset=utf-8><title>Login</title><p>{text}</p>\n"
+_PAGE_TEMPLATE: Final = "<!doctype html><meta charset=utf-8><title>Login</title><p>{text}</p>\n"
 
 
-class _Listener(ThreadingMixIn, TCPServer):
+class _CallbackListener(ThreadingMixIn, TCPServer):
     """A listener for the one callback that carries `state`. Other requests are rejected and cannot block it."""
 
     allow_reuse_address = True
@@ -46,7 +46,7 @@ class _Listener(ThreadingMixIn, TCPServer):
     block_on_close = False
 
     def __init__(self, address: tuple[str, int]) -> None:
-        super().__init__(address, _Handler)
+        super().__init__(address, _CallbackHandler)
         self.state = ""
         self.callbacks: Queue[dict[str, str]] = Queue(1)
 
@@ -56,13 +56,13 @@ class _Listener(ThreadingMixIn, TCPServer):
         try:
             return self.callbacks.get(timeout=CALLBACK_TIMEOUT_SECONDS)
         except Empty:
-            raise LoginFailed(_TIMED_OUT) from None
+            raise LoginFailed(_TIMEOUT_MESSAGE) from None
         finally:
             self.shutdown()
 
 
-class _Handler(BaseHTTPRequestHandler):
-    server: _Listener
+class _CallbackHandler(BaseHTTPRequestHandler):
+    server: _CallbackListener
     timeout = 10.0
 
     def do_GET(self) -> None:
@@ -75,13 +75,13 @@ class _Handler(BaseHTTPRequestHandler):
         size = int(length) if length.isascii() and length.isdigit() and len(length) < 9 else 0
         self._handle_callback(self.rfile.read(min(size, FORM_BYTES_MAX)).decode("latin-1"))
 
-    def _handle_callback(self, text: str) -> None:
-        parameters = {name: values[0] for name, values in parse_qs(text).items()}
-        received_state, expected = parameters.get("state", ""), self.server.state
-        is_expected = urlsplit(self.path).path == CALLBACK and secrets.compare_digest(
-            received_state.encode(), expected.encode()
+    def _handle_callback(self, encoded_parameters: str) -> None:
+        parameters = {name: values[0] for name, values in parse_qs(encoded_parameters).items()}
+        received_state, expected_state = parameters.get("state", ""), self.server.state
+        is_expected = urlsplit(self.path).path == CALLBACK_PATH and secrets.compare_digest(
+            received_state.encode(), expected_state.encode()
         )
-        page = _PAGE.format(
+        page = _PAGE_TEMPLATE.format(
             text="Return to your terminal to finish the login."
             if is_expected
             else "No login is waiting for this callback."
@@ -118,13 +118,15 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
 def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     values = credentials.values
     try:
-        listener = _Listener((values.get("listenaddress") or "localhost", int(values.get("port") or PORT)))
+        listener = _CallbackListener(
+            (values.get("listenaddress") or "localhost", int(values.get("port") or DEFAULT_PORT))
+        )
     except (OSError, ValueError, OverflowError) as error:
         raise LoginFailed(f"cannot listen for the browser: {error}") from error
     path, nonce = f"auth/{credentials.path}/oidc", secrets.token_urlsafe(20)
     with listener:
         origin = f"{values.get('callbackmethod') or 'http'}://{values.get('callbackhost') or 'localhost'}"
-        redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK}"
+        redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK_PATH}"
         data = _start_login(client, credentials, redirect_uri, nonce)
         if data.get("user_code"):  # a role with the device flow, which needs nothing else from the user
             listener.server_close()  # other users of this host may need the port
@@ -138,19 +140,19 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
 
 
 def _build_direct_uri(client: SyncClient, credentials: LoginCredentials) -> str:
-    """Return the server's own callback. It names the namespace, because a browser sends no header for it."""
+    """Return the server's callback URL. Its path includes the namespace, because a browser sends no such header."""
     values, server = credentials.values, urlsplit(client.settings.address)
     host = values.get("callbackhost") or server.hostname or "localhost"
     origin = f"{values.get('callbackmethod') or server.scheme}://{f'[{host}]' if ':' in host else host}"
     port = values.get("callbackport") or str(server.port or "")
     if "/" in port:  # OpenBao's CLI takes the path of the mount here
-        return f"{origin}:{port}{CALLBACK}"
+        return f"{origin}:{port}{CALLBACK_PATH}"
     mount = quote(f"{client.settings.namespace.strip('/')}/auth/{credentials.path}".strip("/"))
-    return f"{origin}{port and f':{port}'}/v1/{mount}{CALLBACK}"
+    return f"{origin}{port and f':{port}'}/v1/{mount}{CALLBACK_PATH}"
 
 
 def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri: str, nonce: str) -> dict[str, Any]:
-    """Return the response of `auth_url`, which has a web address. Raises LoginFailed."""
+    """Request the provider's authorization URL, and return the response data. Raises LoginFailed."""
     body = {"role": credentials.values.get("role", ""), "redirect_uri": redirect_uri, "client_nonce": nonce}
     data = client.call("PUT", f"auth/{credentials.path}/oidc/auth_url", body, is_wrapped=False).data()
     if not str(data.get("auth_url")).startswith(("https://", "http://")):
@@ -162,7 +164,7 @@ def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri
 
 def _send_user_to_provider(credentials: LoginCredentials, data: dict[str, Any]) -> None:
     url = data["auth_url"]
-    is_opened = credentials.values.get("skip_browser", "").lower() in _FALSE and _open_browser(url, credentials)
+    is_opened = credentials.values.get("skip_browser", "").lower() in _FALSE_WORDS and _open_browser(url, credentials)
     instruction = "Launching browser to:" if is_opened else "Open this address in a browser:"
     if user_code := data.get("user_code"):
         instruction = f"Your code is {user_code}. {instruction}"
@@ -172,12 +174,12 @@ def _send_user_to_provider(credentials: LoginCredentials, data: dict[str, Any]) 
 def _poll_for_login(
     client: SyncClient, credentials: LoginCredentials, data: dict[str, Any], nonce: str
 ) -> ResponseEnvelope | None:
-    """Poll until the user has logged in, also through a failover or an outage of the provider. Raises LoginFailed."""
-    text = str(data.get("poll_interval"))
-    if not (text.isascii() and text.isdigit() and len(text) < 5):
+    """Poll until the user has logged in, retrying during a failover or a provider outage. Raises LoginFailed."""
+    interval_text = str(data.get("poll_interval"))
+    if not (interval_text.isascii() and interval_text.isdigit() and len(interval_text) < 5):
         raise LoginFailed("the server returned no valid poll_interval")
     _send_user_to_provider(credentials, data)
-    interval_seconds, deadline = max(int(text), 1), time.monotonic() + CALLBACK_TIMEOUT_SECONDS
+    interval_seconds, deadline = max(int(interval_text), 1), time.monotonic() + CALLBACK_TIMEOUT_SECONDS
     body, last_failure = {"state": data["state"], "client_nonce": nonce}, ""
     while time.monotonic() < deadline:
         time.sleep(interval_seconds)
@@ -193,7 +195,7 @@ def _poll_for_login(
                 last_failure = f"; the last poll failed: {reason}"
             elif not reason.endswith("authorization_pending"):
                 raise
-    raise LoginFailed(_TIMED_OUT + last_failure)
+    raise LoginFailed(_TIMEOUT_MESSAGE + last_failure)
 
 
 def _complete_login(client: SyncClient, path: str, parameters: dict[str, str], nonce: str) -> ResponseEnvelope | None:

@@ -22,7 +22,7 @@ COLUMNS: Final = {
     "Redundancy Zone": "redundancy_zone",
     "Last Echo": "last_echo",
 }
-"""Vault's columns, which scripts get."""
+"""Vault's columns, which are printed if standard output is not a terminal."""
 
 TERMINAL_COLUMNS: Final = ("Node", "State", "API Address", "Version", "Disk", "Lag", "Seen")
 _BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.((?:g|src)[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
@@ -39,7 +39,7 @@ def _print_leader_changes(context: Context) -> int:
     return OK
 
 
-def _run(context: Context) -> int:
+def _list_members(context: Context) -> int:
     if context.flags.get_bool("leader-changes"):
         return _print_leader_changes(context)
     body = context.call("", "GET", "sys/ha-status").data()
@@ -96,7 +96,7 @@ MEMBERS: Final = Command(
     """Lists the nodes of the cluster, and which one is active. A terminal gets a
 compact table, in which Disk is the free space and Seen the age of the last
 echo. A pipe or file gets Vault's columns.""",
-    _run,
+    _list_members,
     flags=(
         FORMAT,
         Flag("leader-changes", "List the changes of leader that the active node saw since it started.", kind="bool"),

@@ -38,7 +38,7 @@ def _run_migrate(context: Context) -> int:
 
 
 def _show_records(progress: ProgressLine, count: int, total: int) -> None:
-    """Show the step that a migration's counts imply. It counts the records before it knows their total."""
+    """Show the migration's current step. `total` is 0 while the source's records are still being counted."""
     if not total:
         progress.start_step(1, 3)
         progress.show_count("Reading the source", count, "records")

@@ -28,11 +28,11 @@ class MountKind(NamedTuple):
     """A kind of mount, with Vault's messages for it. `{}` in a message is replaced by the type, such as `kv`."""
 
     noun: str
-    enabled: str
+    enabled_subject: str
     """The noun after "Success! Enabled"."""
-    enabling_failed: str
-    listing_failed: str
-    api: str
+    enable_error_prefix: str
+    list_error_prefix: str
+    api_path: str
     prefix: str
     """The path prefix on endpoints that both kinds share: `auth/` or empty."""
     columns: tuple[str, ...] = ("type", "accessor", "description")
@@ -54,22 +54,22 @@ class MountKind(NamedTuple):
             "options": build_mount_options(context),
         }
         print_response_warnings(
-            context, context.call(self.enabling_failed.format(kind), "POST", f"{self.api}/{path}", body)
+            context, context.call(self.enable_error_prefix.format(kind), "POST", f"{self.api_path}/{path}", body)
         )
         subject = f"{kind} plugin" if kind == "plugin" else f"{kind} {self.noun}"
-        context.streams.print_line(f"Success! Enabled {self.enabled.format(subject)} at: {path}")
+        context.streams.print_line(f"Success! Enabled {self.enabled_subject.format(subject)} at: {path}")
         return OK
 
     def disable(self, context: Context) -> int:
         """Run `disable`."""
         path = context.arguments[0].strip("/") + "/"
-        context.call(f"Error disabling {self.noun} at {path}", "DELETE", f"{self.api}/{path}")
+        context.call(f"Error disabling {self.noun} at {path}", "DELETE", f"{self.api_path}/{path}")
         context.streams.print_line(f"Success! Disabled the {self.noun} (if it existed) at: {path}")
         return OK
 
     def list(self, context: Context) -> int:
         """Run `list`."""
-        mounts = read_mounts(context, self.listing_failed, self.api)
+        mounts = read_mounts(context, self.list_error_prefix, self.api_path)
         if context.format != "table":
             return print_mounts_json(context, mounts)
         if context.flags.get_bool("detailed"):
@@ -99,17 +99,17 @@ class MountKind(NamedTuple):
 
 def build_mount_commands(kind: MountKind, enable: str, disable: str, tune: str, move: str) -> tuple[Command, ...]:
     """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind. The strings are help texts."""
-    shared = declare_tune_flags(kind.noun.split()[-1])
+    shared_flags = declare_tune_flags(kind.noun.split()[-1])
 
     def build_command(usage: str, text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
         return Command(f"[options] {usage}", text, run, flags, arguments_min=1, arguments_max=1)
 
     return (
         build_command(
-            "TYPE", enable, kind.enable, *shared, *declare_enable_flags(kind.noun.split()[-1]), *kind.enable_flags
+            "TYPE", enable, kind.enable, *shared_flags, *declare_enable_flags(kind.noun.split()[-1]), *kind.enable_flags
         ),
         build_command("PATH", disable, kind.disable),
         Command("[options]", f"Lists the mounted {kind.noun}s.", kind.list, flags=(FORMAT, DETAILED)),
-        build_command("PATH", tune, kind.tune, *shared, *kind.tune_flags),
+        build_command("PATH", tune, kind.tune, *shared_flags, *kind.tune_flags),
         Command("[options] SOURCE DESTINATION", move, kind.move, arguments_min=2, arguments_max=2),
     )

@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
 CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")
-MOUNT_KEYS: Final[Body] = {
+MOUNT_FIELD_DEFAULTS: Final[Body] = {
     "uuid": "",
     "type": "",
     "description": "",
@@ -29,7 +29,7 @@ MOUNT_KEYS: Final[Body] = {
     "running_sha256": "",
     "deprecation_status": "",
 }
-MOVE_POLL_SECONDS: Final = 0.5
+MOVE_POLL_INTERVAL_SECONDS: Final = 0.5
 _LIST_FLAGS: Final = (
     ("audit-non-hmac-request-keys", "audit_non_hmac_request_keys", "A request key audit devices show as it is."),
     ("audit-non-hmac-response-keys", "audit_non_hmac_response_keys", "A response key audit devices show as it is."),
@@ -155,7 +155,7 @@ def print_mounts_json(context: Context, mounts: Mapping[str, Body]) -> int:
 
 
 def _order_mount_keys(mount: Body) -> Body:
-    ordered_mount: Body = {key: mount.get(key, default) for key, default in MOUNT_KEYS.items()}
+    ordered_mount: Body = {key: mount.get(key, default) for key, default in MOUNT_FIELD_DEFAULTS.items()}
     config = mount.get("config")
     if isinstance(config, dict):
         ordered_config = {key: config[key] for key in CONFIG_KEYS if key in config}
@@ -218,25 +218,25 @@ def move_mount(context: Context, noun: str, prefix: str) -> int:
     error_prefix = f"Error moving {noun} {source} to {target}"
     body = {"from": f"{prefix}{source}", "to": f"{prefix}{target}"}
     data = context.call(error_prefix, "POST", "sys/remount", body).data()
-    migration = str(data.get("migration_id") or "")
-    summary = f"{noun} {source} to {target}, with migration ID {migration}"
+    migration_id = str(data.get("migration_id") or "")
+    summary = f"{noun} {source} to {target}, with migration ID {migration_id}"
     context.streams.print_line(f"Started moving {summary}")
-    while migration:
+    while migration_id:
         client = context.create_client()
         try:
-            status = client.call("GET", f"sys/remount/status/{migration}").data()
+            status = client.call("GET", f"sys/remount/status/{migration_id}").data()
         except DryRun:
             raise
         except ClientError as error:
             raise CommandFailed(f"Error checking status of the move: {error}") from error
-        info = status.get("migration_info")
-        state = str(info.get("status") or "") if isinstance(info, dict) else ""
+        migration_info = status.get("migration_info")
+        state = str(migration_info.get("status") or "") if isinstance(migration_info, dict) else ""
         if state == "success":
             break
         if state == "failure":
             context.streams.print_stderr(f"Failure! Error encountered moving {summary}")
             return SERVER_ERROR
         context.streams.print_line(f"Waiting for terminal status in migration of {summary}")
-        time.sleep(MOVE_POLL_SECONDS)
+        time.sleep(MOVE_POLL_INTERVAL_SECONDS)
     context.streams.print_line(f"Success! Finished moving {summary}")
     return OK

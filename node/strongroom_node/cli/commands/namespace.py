@@ -15,7 +15,7 @@ from strongroom_node.cli.output import print_secret, print_value, print_warnings
 
 METADATA: Final = Flag("custom-metadata", "Metadata as key=value. May be repeated.", kind="key=value")
 
-_COUNTS: Final = ("bytes", "leases", "mounts", "namespaces")
+_USAGE_FIELDS: Final = ("bytes", "leases", "mounts", "namespaces")
 _BYTE_UNITS: Final = {"": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}
 _LIMIT_FLAGS: Final = (
     Flag("max-bytes", "Stored bytes without tokens and leases, such as 100MiB."),
@@ -27,11 +27,14 @@ _LIMIT_FLAGS: Final = (
 
 
 def _enter_namespace(context: Context, path: str) -> Context:
-    """Return a context for a descendant. As a prefix of the URL, `path` could name a mount and change its secrets."""
+    """Return a context whose namespace header selects the descendant at `path`.
+
+    A URL prefix is not used, because a `path` that names a mount would send the request to that mount's secrets.
+    """
     if not path:
         return context
-    current = build_client_settings(context.flags, context.environment).namespace.strip("/")
-    namespace = path if current in {"", "root"} else f"{current}/{path}"
+    current_namespace = build_client_settings(context.flags, context.environment).namespace.strip("/")
+    namespace = path if current_namespace in {"", "root"} else f"{current_namespace}/{path}"
     return context._replace(flags=context.flags.override("namespace", namespace))
 
 
@@ -77,7 +80,7 @@ def _delete_namespace(context: Context) -> int:
 
 
 def _describe_deletion(context: Context, url: str) -> str:
-    """Return the end of a sentence about a deletion in progress, or "" if the namespace is gone."""
+    """Return the message suffix that describes a deletion in progress, or "" if the deletion is complete."""
     try:
         data = context.call("Error reading namespace", "GET", url, not_found_ok=True).data()
     except CommandFailed:  # the token may delete, but not read
@@ -110,10 +113,14 @@ def _print_usage(context: Context) -> int:
     if context.format != "table":
         return print_value(context, {**own_usage, "children": children})
     rows = [
-        [name, *(_format_usage(usage, key) for key in _COUNTS), f"{usage['rate']:,}/s" if usage["rate"] else "none"]
+        [
+            name,
+            *(_format_usage(usage, key) for key in _USAGE_FIELDS),
+            f"{usage['rate']:,}/s" if usage["rate"] else "none",
+        ]
         for name, usage in (*children.items(), ("(total)", own_usage))
     ]
-    context.streams.print_table(("Namespace", *map(str.capitalize, _COUNTS), "Rate Limit"), rows)
+    context.streams.print_table(("Namespace", *map(str.capitalize, _USAGE_FIELDS), "Rate Limit"), rows)
     return OK
 
 

@@ -7,7 +7,7 @@ from strongroom_client.decoding import decode_document, detect_bom
 from strongroom_node.cli.errors import UsageFailed
 
 KEY_BYTES_MAX = 1024 * 1024
-ARMOR = b"-----BEGIN PGP PUBLIC KEY BLOCK-----"
+ARMOR_HEADER = b"-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
 def read_keys(flag: str, texts: Sequence[str]) -> list[str]:
@@ -34,7 +34,7 @@ def read_key(flag: str, name: str) -> str:
             content = decode_document(content, path).encode()
         except ValueError as error:
             raise UsageFailed(f'invalid value "{name}" for flag -{flag}: {error}') from error
-    if content.lstrip().startswith(ARMOR):
+    if content.lstrip().startswith(ARMOR_HEADER):
         return b64encode(_decode_armor(flag, name, content)).decode()
     try:
         b64decode(b"".join(content.split()), validate=True)

@@ -10,8 +10,8 @@ from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value
 
-_CSR_ONLY: Final = ("key_type", "key_bits", "key_name", "key_ref", "external_key_ref", "add_basic_constraints")
-_SIGNED_ONLY: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")
+_CSR_ONLY_FIELDS: Final = ("key_type", "key_bits", "key_name", "key_ref", "external_key_ref", "add_basic_constraints")
+_SIGN_ONLY_FIELDS: Final = ("ttl", "not_after", "max_path_length", "permitted_dns_domains", "use_pss")
 _SUBJECT_FIELDS: Final = ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
 _KEY_SOURCES: Final = ("internal", "existing", "kms")
 _CRITERIA: Final = (
@@ -60,9 +60,9 @@ def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -
     }
 
 
-def _read_key_id(certificate: Any, kind: Any) -> bytes | None:
+def _read_key_id(certificate: Any, extension_type: Any) -> bytes | None:
     for extension in certificate.extensions:
-        if isinstance(extension.value, kind):
+        if isinstance(extension.value, extension_type):
             value = extension.value
             return bytes(value.key_identifier) if hasattr(value, "key_identifier") else bytes(value.digest)
     return None
@@ -167,8 +167,8 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
         NameOID.POSTAL_CODE,
     )
     values = {
-        field: [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(kind)]
-        for field, kind in zip(_SUBJECT_FIELDS, oids, strict=True)
+        field: [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(oid)]
+        for field, oid in zip(_SUBJECT_FIELDS, oids, strict=True)
     }
     common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
@@ -201,29 +201,38 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     key_source = context.flags.get_string("type") if context.flags.is_declared("type") else "internal"
     if key_source not in _KEY_SOURCES:
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
-    child, parent_path = mount.strip("/"), parent.strip("/").removesuffix("/json")
+    child_mount, parent_path = mount.strip("/"), parent.strip("/").removesuffix("/json")
     _read_issuer(context, parent_path)
-    csr_fields = {name: value for name, value in data.items() if name not in _SIGNED_ONLY}
+    csr_fields = {name: value for name, value in data.items() if name not in _SIGN_ONLY_FIELDS}
     csr_response = context.call(
-        "Error generating a CSR", "PUT", f"{child}/intermediate/generate/{key_source}", csr_fields
+        "Error generating a CSR", "PUT", f"{child_mount}/intermediate/generate/{key_source}", csr_fields
     ).data()
-    sign_fields = {name: value for name, value in data.items() if name not in _CSR_ONLY}
+    sign_fields = {name: value for name, value in data.items() if name not in _CSR_ONLY_FIELDS}
     sign_fields |= {"csr": csr_response["csr"], "format": "pem_bundle"}
     sign_response = context.call(
         f"Error signing with {parent}", "PUT", f"{parent_path}/sign-intermediate", sign_fields
     ).data()
     body = {"certificate": sign_response["certificate"]}
-    import_response = context.call("Error importing the issuer", "PUT", f"{child}/intermediate/set-signed", body).data()
+    import_response = context.call(
+        "Error importing the issuer", "PUT", f"{child_mount}/intermediate/set-signed", body
+    ).data()
     mapping = import_response.get("mapping")
-    names = mapping if isinstance(mapping, dict) else {}
-    imported = import_response.get("imported_issuers") or ()  # an existing key may have older issuers too
-    issuer = next((name for name in (*imported, *names) if names.get(name) == csr_response["key_id"]), "")
+    key_ids_by_issuer = mapping if isinstance(mapping, dict) else {}
+    imported_issuers = import_response.get("imported_issuers") or ()  # an existing key may have older issuers too
+    issuer = next(
+        (
+            name
+            for name in (*imported_issuers, *key_ids_by_issuer)
+            if key_ids_by_issuer.get(name) == csr_response["key_id"]
+        ),
+        "",
+    )
     if name := context.flags.get_string("issuer_name"):
-        context.call("Error naming the issuer", "PUT", f"{child}/issuer/{issuer}", {"issuer_name": name})
-    return print_secret(context, context.call("", "GET", f"{child}/issuer/{issuer}").envelope())
+        context.call("Error naming the issuer", "PUT", f"{child_mount}/issuer/{issuer}", {"issuer_name": name})
+    return print_secret(context, context.call("", "GET", f"{child_mount}/issuer/{issuer}").envelope())
 
 
-_NAME: Final = Flag("issuer_name", "Name of the new issuer.")
+_ISSUER_NAME_FLAG: Final = Flag("issuer_name", "Name of the new issuer.")
 
 VERIFY_SIGN: Final = Command(
     "[options] ISSUER ISSUED",
@@ -257,7 +266,7 @@ ISSUE: Final = Command(
     _issue_intermediate,
     flags=(
         *OUTPUT,
-        _NAME,
+        _ISSUER_NAME_FLAG,
         Flag(
             "type",
             'The source of the key: "internal" generates one, "existing" uses key_ref, and "kms" external_key_ref.',
@@ -274,7 +283,7 @@ REISSUE: Final = Command(
 
     $ vault pki reissue root/issuer/default pki/issuer/default pki""",
     _reissue_intermediate,
-    flags=(*OUTPUT, _NAME),
+    flags=(*OUTPUT, _ISSUER_NAME_FLAG),
     arguments_min=3,
     arguments_max=MANY,
 )

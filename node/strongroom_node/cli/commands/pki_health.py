@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.pki_health_config import PARENTS, HealthConfig, load_health_config
+from strongroom_node.cli.commands.pki_health_config import PARENT_CHECKS, HealthConfig, load_health_config
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -13,7 +13,7 @@ from strongroom_node.cli.formats.table import fit_table
 from strongroom_node.cli.output import print_value
 
 Status = Literal["ok", "informational", "warning", "critical", "insufficient_permissions"]
-CODES: Final[dict[str, int]] = {
+EXIT_CODES: Final[dict[str, int]] = {
     "ok": 0,
     "informational": 2,
     "warning": 3,
@@ -23,16 +23,16 @@ CODES: Final[dict[str, int]] = {
 """The exit code of each status. The command exits with the highest code among its findings."""
 
 RETURN_INDICATORS: Final = {
-    "default": CODES["informational"],
-    "informational": CODES["informational"],
-    "warning": CODES["warning"],
-    "critical": CODES["critical"],
-    "permission": CODES["insufficient_permissions"],
+    "default": EXIT_CODES["informational"],
+    "informational": EXIT_CODES["informational"],
+    "warning": EXIT_CODES["warning"],
+    "critical": EXIT_CODES["critical"],
+    "permission": EXIT_CODES["insufficient_permissions"],
 }
-"""The lowest exit code that each `-return-indicator` passes on; lower ones become 0."""
+"""The lowest exit code that is returned with each `-return-indicator`; lower ones become 0."""
 
 _SEVERITIES: Final[tuple[Status, ...]] = ("critical", "warning", "informational")
-_WIDTH: Final = 120
+_TABLE_WIDTH: Final = 120
 _ACME_HEADERS: Final = ("link", "location", "replay-nonce")
 
 
@@ -66,19 +66,19 @@ def _check_expiry(
     mount: PKIMount, path: str, description: str, expiry: datetime, limits: dict[Status, timedelta]
 ) -> HealthFinding:
     """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
-    remaining, day = expiry - mount.now, f"{expiry:%Y-%m-%d}"
+    remaining_time, expiry_date = expiry - mount.now, f"{expiry:%Y-%m-%d}"
     for status, limit in limits.items():
-        if remaining < limit:
-            return HealthFinding(status, path, f"{description} expires on {day}: replace it in time")
-    return HealthFinding("ok", path, f"{description} is good until {day}")
+        if remaining_time < limit:
+            return HealthFinding(status, path, f"{description} expires on {expiry_date}: replace it in time")
+    return HealthFinding("ok", path, f"{description} is good until {expiry_date}")
 
 
 def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     from cryptography import x509
 
     for name in mount.list_keys("issuers"):
-        text = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
-        certificate = x509.load_pem_x509_certificate(text.encode())
+        certificate_pem = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
+        certificate = x509.load_pem_x509_certificate(certificate_pem.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
         limits = {
             severity: mount.config.get_period("ca_validity_period", f"{kind}_expiry_{severity}")
@@ -93,9 +93,9 @@ def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
     from cryptography import x509
 
     for name in mount.list_keys("issuers"):
-        text = str(mount.read(f"issuer/{name}/crl").get("crl", ""))
-        if text:
-            crl = x509.load_pem_x509_crl(text.encode())
+        crl_pem = str(mount.read(f"issuer/{name}/crl").get("crl", ""))
+        if crl_pem:
+            crl = x509.load_pem_x509_crl(crl_pem.encode())
             expiry = crl.next_update_utc or mount.now
             path = f"/{mount.path}/issuer/{name}/crl"
             percent = min(max(mount.config.get_number("crl_validity_period", "crl_expiry_pct_critical"), 0), 100)
@@ -137,14 +137,14 @@ def _check_auto_tidy(mount: PKIMount) -> Iterator[HealthFinding]:
 
 
 def _check_certificate_count(mount: PKIMount) -> Iterator[HealthFinding]:
-    number = len(mount.list_keys("certs"))
+    certificate_count = len(mount.list_keys("certs"))
     for status in _SEVERITIES[:2]:
-        if number >= mount.config.get_number("too_many_certs", f"count_{status}"):
+        if certificate_count >= mount.config.get_number("too_many_certs", f"count_{status}"):
             yield HealthFinding(
-                status, f"/{mount.path}/certs", f"There are {number} certificates or more: remove old ones"
+                status, f"/{mount.path}/certs", f"There are {certificate_count} certificates or more: remove old ones"
             )
             return
-    yield HealthFinding("ok", f"/{mount.path}/certs", f"There are {number} certificates")
+    yield HealthFinding("ok", f"/{mount.path}/certs", f"There are {certificate_count} certificates")
 
 
 def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
@@ -159,9 +159,9 @@ def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
     response_headers = [
         str(name).lower() for name in mount.read(f"/sys/mounts/{mount.path}/tune").get("allowed_response_headers") or []
     ]
-    if missing := [name for name in _ACME_HEADERS if name not in response_headers]:
+    if missing_headers := [name for name in _ACME_HEADERS if name not in response_headers]:
         yield HealthFinding(
-            "critical", path, f"The mount does not send {', '.join(missing)}, which ACME needs: tune it"
+            "critical", path, f"The mount does not send {', '.join(missing_headers)}, which ACME needs: tune it"
         )
     else:
         yield HealthFinding("ok", path, "ACME works")
@@ -181,7 +181,7 @@ def run_checks(mount: PKIMount) -> dict[str, list[HealthFinding]]:
     """Run the enabled checks."""
     findings = {}
     for name, check in CHECKS.items():
-        subchecks = [subcheck for subcheck, parent in PARENTS.items() if parent == name]
+        subchecks = [subcheck for subcheck, parent in PARENT_CHECKS.items() if parent == name]
         if not any(mount.config.is_enabled(check_name) for check_name in (name, *subchecks)):
             continue
         try:
@@ -211,9 +211,9 @@ def _run_health_check(context: Context) -> int:
     config = load_health_config(
         flags.get_string("health-config"), is_default_disabled=flags.get_bool("default-disabled")
     )
-    if ignored := config.list_ignored():
+    if ignored_parameters := config.list_ignored():
         context.streams.print_stderr(
-            f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored)}"
+            f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored_parameters)}"
         )
     findings = run_checks(
         PKIMount(context, context.arguments[0] if context.arguments else "pki", datetime.now(UTC), config)
@@ -222,8 +222,8 @@ def _run_health_check(context: Context) -> int:
         print_value(context, {name: [finding._asdict() for finding in results] for name, results in findings.items()})
     else:
         rows = [(name, *finding) for name, results in findings.items() for finding in results]
-        context.streams.print_line(fit_table(("check", "status", "endpoint", "message"), rows, _WIDTH))
-    code = max((CODES[finding.status] for results in findings.values() for finding in results), default=OK)
+        context.streams.print_line(fit_table(("check", "status", "endpoint", "message"), rows, _TABLE_WIDTH))
+    code = max((EXIT_CODES[finding.status] for results in findings.values() for finding in results), default=OK)
     return code if code >= RETURN_INDICATORS[indicator] else OK
 
 

@@ -9,7 +9,7 @@ from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import read_file
 
-DEFAULTS: Final[dict[str, dict[str, str | int]]] = {
+DEFAULT_PARAMETERS: Final[dict[str, dict[str, str | int]]] = {
     "ca_validity_period": {
         f"{kind}_expiry_{status}": period
         for kind in ("root", "intermediate")
@@ -26,12 +26,12 @@ DEFAULTS: Final[dict[str, dict[str, str | int]]] = {
 }
 """The checks that a file may name, with their default parameters. A string is a duration."""
 
-PARENTS: Final = {
+PARENT_CHECKS: Final = {
     "role_allows_glob_wildcards": "role_allows",
     "role_allows_localhost": "role_allows",
     "allow_acme_headers": "enable_acme_issuance",
 }
-"""Vault's checks that are reported as part of another one here."""
+"""Maps each of Vault's checks that is not reported separately to the check that includes it."""
 
 
 class HealthConfig(NamedTuple):
@@ -42,16 +42,16 @@ class HealthConfig(NamedTuple):
 
     def is_enabled(self, check: str) -> bool:
         """Return whether a check runs. A subcheck follows its parent unless the file configures it."""
-        default = self.is_enabled(PARENTS[check]) if check in PARENTS else not self.is_default_disabled
+        default = self.is_enabled(PARENT_CHECKS[check]) if check in PARENT_CHECKS else not self.is_default_disabled
         return bool(self.checks.get(check, {}).get("enabled", default))
 
     def get_number(self, check: str, name: str) -> int:
         """Return a numeric parameter. Raises ValueError."""
-        return int(str(self.checks.get(check, {}).get(name, DEFAULTS[check][name])))
+        return int(str(self.checks.get(check, {}).get(name, DEFAULT_PARAMETERS[check][name])))
 
     def get_period(self, check: str, name: str) -> timedelta:
         """Return a duration parameter. Raises ValueError."""
-        text = str(self.checks.get(check, {}).get(name, DEFAULTS[check][name]))
+        text = str(self.checks.get(check, {}).get(name, DEFAULT_PARAMETERS[check][name]))
         return timedelta(microseconds=parse_duration(text) // MICROSECOND)
 
     def list_ignored(self) -> list[str]:
@@ -60,7 +60,7 @@ class HealthConfig(NamedTuple):
             f"{check}.{name}"
             for check, parameters in self.checks.items()
             for name in parameters
-            if name != "enabled" and name not in DEFAULTS.get(check, {}) and self.is_enabled(check)
+            if name != "enabled" and name not in DEFAULT_PARAMETERS.get(check, {}) and self.is_enabled(check)
         ]
 
 
@@ -80,9 +80,9 @@ def _build_config(checks: object, *, is_default_disabled: bool) -> HealthConfig:
     for check, parameters in config.checks.items():
         if not isinstance(parameters.get("enabled", False), bool):
             raise ValueError(f"{check}.enabled must be true or false")  # noqa: TRY004  -- one error type for input
-        if parameters.get("enabled") and check not in DEFAULTS:  # skipping it would report a false success
-            raise ValueError(f"the check {check} is not available; available checks: {', '.join(DEFAULTS)}")
-        for name, default in DEFAULTS.get(check, {}).items():
+        if parameters.get("enabled") and check not in DEFAULT_PARAMETERS:  # skipping it would report a false success
+            raise ValueError(f"the check {check} is not available; available checks: {', '.join(DEFAULT_PARAMETERS)}")
+        for name, default in DEFAULT_PARAMETERS.get(check, {}).items():
             try:
                 (config.get_period if isinstance(default, str) else config.get_number)(check, name)
             except (ValueError, OverflowError) as error:

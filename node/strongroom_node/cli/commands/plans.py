@@ -1,4 +1,4 @@
-"""The confirmation of a command that prints its plan, and carries it out only with `-yes`."""
+"""Confirmation for commands that print a plan and apply it only with `-yes`."""
 
 from collections.abc import Sequence
 from typing import Final

@@ -24,7 +24,7 @@ from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.streams import read_file
 
-DENIED: Final = 3
+EXIT_DENIED: Final = 3
 """The exit code for a denied request; 1 and 2 mean that the command itself failed."""
 
 _SKIP_REASONS: Final = {"expired": "expired", "template": "no template value"}
@@ -42,7 +42,7 @@ def _explain_request(context: Context) -> int:
         _print_explanation(context, data)
     else:
         print_value(context, data)
-    return OK if data.get("allowed") else DENIED
+    return OK if data.get("allowed") else EXIT_DENIED
 
 
 def _explain_denials(context: Context) -> int:

@@ -15,9 +15,9 @@ from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 
-FAILED: Final = 1
+EXIT_FAILED: Final = 1
 
-_VERBS: Final = {"needs_approval": "require approval for", "needs_mfa": "require MFA for"}
+_EXPECTATION_VERBS: Final = {"needs_approval": "require approval for", "needs_mfa": "require MFA for"}
 
 
 def _run_tests(context: Context) -> int:
@@ -27,7 +27,7 @@ def _run_tests(context: Context) -> int:
         report = assertions.run_policy_tests(files, time.time())
     except assertions.TestsInvalid as error:
         lines = f"Error: {error}".rstrip().replace("\t", "  ").split("\n")
-        raise CommandFailed("\n".join(map(escape_controls, lines)), FAILED) from error
+        raise CommandFailed("\n".join(map(escape_controls, lines)), EXIT_FAILED) from error
     for warning in report.get("warnings", ()):
         context.streams.print_stderr(escape_controls(f"WARNING! {warning}"))
     if context.format != "table":
@@ -35,12 +35,14 @@ def _run_tests(context: Context) -> int:
     else:
         for failure in report["failures"]:
             test_location = f'{failure["file"]}:{failure["line"]}: test "{failure["test"]}"'
-            expectation = f'expected to {_VERBS.get(failure["expected"], failure["expected"])} "{failure["request"]}"'
+            expectation = (
+                f'expected to {_EXPECTATION_VERBS.get(failure["expected"], failure["expected"])} "{failure["request"]}"'
+            )
             context.streams.print_line(escape_controls(f"FAIL {test_location}: {expectation}. {failure['summary']}"))
         numbers = {"file": len(files), "test": report["tests"], "assertion": report["assertions"]}
         counts = ", ".join(format_count(number, noun) for noun, number in numbers.items())
         context.streams.print_line(f"{counts}, {len(report['failures']):,} failed.")
-    return FAILED if report["failures"] else OK
+    return EXIT_FAILED if report["failures"] else OK
 
 
 def _list_files(path: str) -> Iterator[str]:
@@ -56,7 +58,7 @@ def _list_files(path: str) -> Iterator[str]:
 
 
 def _raise_unreadable(error: OSError) -> None:
-    raise CommandFailed(f"Error reading {error.filename}: {(error.strerror or '').lower()}", FAILED) from error
+    raise CommandFailed(f"Error reading {error.filename}: {(error.strerror or '').lower()}", EXIT_FAILED) from error
 
 
 TEST: Final = Command(

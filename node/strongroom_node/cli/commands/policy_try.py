@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.cli.audit_requests import read_audited_requests
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.policy_explain import DENIED, read_text
+from strongroom_node.cli.commands.policy_explain import EXIT_DENIED, read_text
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     declare_since,
@@ -30,7 +30,11 @@ BATCH_REQUESTS: Final = 500
 """Half of the server's limit, so that a batch with the longest paths still fits into a body."""
 
 _ERROR_PREFIX: Final = "Error trying the policy"
-_EFFECTS: Final = {"denied": "denied from now on", "unknown": "cannot be decided", "allowed": "allowed from now on"}
+_EFFECT_LABELS: Final = {
+    "denied": "denied from now on",
+    "unknown": "cannot be decided",
+    "allowed": "allowed from now on",
+}
 
 
 def _try_policy(context: Context) -> int:
@@ -57,8 +61,8 @@ def _try_policy(context: Context) -> int:
         is_held = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
         context.streams.print_stderr(escape_controls(_describe_unknown_policy(context, name, is_held=is_held)))
         if not is_held:
-            return DENIED
-    return DENIED if any(data["totals"][total] for total in ("denied", "unknown", "hidden")) else OK
+            return EXIT_DENIED
+    return EXIT_DENIED if any(data["totals"][total] for total in ("denied", "unknown", "hidden")) else OK
 
 
 def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> str:
@@ -74,7 +78,7 @@ def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> s
 
 def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, Any]:
     """Evaluate the requests of audit logs in batches. The report has no `callers`, which batches would count twice."""
-    requests, start = read_audited_requests(context, context.flags.get_list("audit"))
+    requests, start_time = read_audited_requests(context, context.flags.get_list("audit"))
     totals: Counter[str] = Counter()
     changes: list[dict[str, Any]] = []
     with ProgressLine(context.streams.stderr) as progress:
@@ -85,8 +89,8 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
             totals.update(data["totals"])
             changes += data["changes"]
     del totals["callers"]
-    changes.sort(key=lambda change: (list(_EFFECTS).index(change["effect"]), -change["requests"]))
-    report = {"from": start, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
+    changes.sort(key=lambda change: (list(_EFFECT_LABELS).index(change["effect"]), -change["requests"]))
+    report = {"from": start_time, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
     return report | {"unknown_policies": data.get("unknown_policies", [])}
 
 
@@ -97,7 +101,7 @@ def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
             f'Callers with "{name}" sent {format_count(totals["requests"], "request")}{format_period(data)}.'
         )
     )
-    print_line(", ".join(f"{totals[effect]:,} {text}" for effect, text in _EFFECTS.items()) + ".")
+    print_line(", ".join(f"{totals[effect]:,} {text}" for effect, text in _EFFECT_LABELS.items()) + ".")
     if data["changes"]:
         print_line()
         rows = [
@@ -112,8 +116,10 @@ def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
             for change in data["changes"]
         ]
         print_line(format_table(("Effect", "Caller", "Request", "Times", "Last", "Reason"), rows))
-    unlisted = sum(totals[effect] for effect in _EFFECTS) - sum(change["requests"] for change in data["changes"])
-    report_omitted(context, totals["hidden"], totals["hidden"] + unlisted)
+    unlisted_count = sum(totals[effect] for effect in _EFFECT_LABELS) - sum(
+        change["requests"] for change in data["changes"]
+    )
+    report_omitted(context, totals["hidden"], totals["hidden"] + unlisted_count)
 
 
 TRY: Final = Command(

@@ -34,12 +34,12 @@ def _find_holders(context: Context) -> int:
         streams.print_line('No policy but "root" allows this request.\n')
     if data["holders"]:
         rows = [
-            [holder["path"], ", ".join(holder["policies"]), holder["access"], *_format_use(holder)]
+            [holder["path"], ", ".join(holder["policies"]), holder["access"], *_format_usage(holder)]
             for holder in data["holders"]
         ]
         _print_table(context, ("Holder", "Policies", "Access", "Requests", "Last"), rows)
     if data["callers"]:
-        rows = [[format_owner_name(caller), *_format_use(caller)] for caller in data["callers"]]
+        rows = [[format_owner_name(caller), *_format_usage(caller)] for caller in data["callers"]]
         _print_table(context, ("Caller", "Requests", "Last"), rows)
     if data["has_usage"]:
         streams.print_line(f"{format_count(totals['callers'], 'caller')} sent this request{format_period(data)}.")
@@ -74,7 +74,7 @@ def _print_table(context: Context, header: tuple[str, ...], rows: list[list[str]
     context.streams.print_line()
 
 
-def _format_use(row: dict[str, Any]) -> list[str]:
+def _format_usage(row: dict[str, Any]) -> list[str]:
     return ["" if row["requests"] is None else f"{row['requests']:,}", format_time(row["last_time"], "")]
 
 

@@ -12,15 +12,15 @@ from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value
 from strongroom_node.cli.streams import read_file
 
-PEM: Final = "-----BEGIN"
-CONFIGURATION: Final = "sys/storage/raft/configuration"
+PEM_MARKER: Final = "-----BEGIN"
+CONFIGURATION_PATH: Final = "sys/storage/raft/configuration"
 
 
-NOT_TRUSTED: Final = (
+UNTRUSTED_LEADER_HINT: Final = (
     "This node connects to the leader itself and does not trust its certificate; VAULT_CACERT applies only "
     "to this command. Pass the CA that signed the leader's certificate: -leader-ca-cert=@ca.pem"
 )
-CLUSTER_PORT: Final = (
+CLUSTER_PORT_HINT: Final = (
     "This looks like the cluster port, usually 8201. Pass the leader's API address, usually on port 8200."
 )
 
@@ -36,7 +36,7 @@ def _read_pem_flag(context: Context, flag: str) -> str:
             value = decode_document(read_file(value[1:]), value[1:])
         except ValueError as error:
             raise UsageFailed(f"Failed to read {value[1:]}: {error}") from error
-    elif value and PEM not in value:
+    elif value and PEM_MARKER not in value:
         raise UsageFailed(f"The value of -{flag} is no PEM. If it is the path of a file, write -{flag}=@PATH")
     return value
 
@@ -44,12 +44,12 @@ def _read_pem_flag(context: Context, flag: str) -> str:
 def _join_cluster(context: Context) -> int:
     flags = context.flags
     address = context.arguments[0].strip() if context.arguments else ""
-    is_auto = address.startswith("provider=")
+    is_auto_join = address.startswith("provider=")
     body = {
-        "auto_join": address if is_auto else "",
-        "auto_join_scheme": flags.get_string("auto-join-scheme") if is_auto else "",
-        "auto_join_port": flags.get_int("auto-join-port") if is_auto else 0,
-        "leader_api_addr": "" if is_auto else address,
+        "auto_join": address if is_auto_join else "",
+        "auto_join_scheme": flags.get_string("auto-join-scheme") if is_auto_join else "",
+        "auto_join_port": flags.get_int("auto-join-port") if is_auto_join else 0,
+        "leader_api_addr": "" if is_auto_join else address,
         "leader_ca_cert": _read_pem_flag(context, "leader-ca-cert"),
         "leader_client_cert": _read_pem_flag(context, "leader-client-cert"),
         "leader_client_key": _read_pem_flag(context, "leader-client-key"),
@@ -62,7 +62,7 @@ def _join_cluster(context: Context) -> int:
         if "certificate verify failed" not in str(error).lower():
             raise
         has_ca = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
-        reason = CLUSTER_PORT if has_ca or address.rstrip("/").endswith(":8201") else NOT_TRUSTED
+        reason = CLUSTER_PORT_HINT if has_ca or address.rstrip("/").endswith(":8201") else UNTRUSTED_LEADER_HINT
         raise CommandFailed(f"{error}\n\n{wrap_text(reason, 0)}") from error
     if warning := reply.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(wrap_text(warning, 0))
@@ -77,7 +77,7 @@ def _join_cluster(context: Context) -> int:
 
 def _list_peers(context: Context) -> int:
     try:
-        reply = context.call("Error reading the raft cluster configuration", "GET", CONFIGURATION)
+        reply = context.call("Error reading the raft cluster configuration", "GET", CONFIGURATION_PATH)
         config = reply.data().get("config")
     except CommandFailed as error:
         if error.status != 404:

@@ -13,44 +13,44 @@ from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_secret, print_unrecoverable_output, print_value, print_warnings
 from strongroom_node.cli.streams import NotTerminal
 
-_COMMON: Final = "Common Options"
-_BACKUP: Final = "Backup Options"
-NOT_PROTECTED: Final = (
+_COMMON_SECTION: Final = "Common Options"
+_BACKUP_SECTION: Final = "Backup Options"
+NO_PGP_KEYS_WARNING: Final = (
     "WARNING! If you lose the keys after they are returned, there is no recovery. Consider canceling this operation "
     "and re-initializing with the -pgp-keys flag to protect the returned unseal keys along with -backup to allow "
     "recovery of the encrypted keys in case of emergency. You can delete the stored keys later using the "
     "-backup-delete flag."
 )
-NOT_BACKED_UP: Final = (
+NO_BACKUP_WARNING: Final = (
     "WARNING! You are using PGP keys for encrypted the resulting unseal keys, but you did not enable the option to "
     "backup the keys to Vault's core. If you lose the encrypted keys after they are returned, you will not be able to "
     "recover them. Consider canceling this operation and re-running with -backup to allow recovery of the encrypted "
     "unseal keys in case of emergency. You can delete the stored keys later using the -backup-delete flag."
 )
-NO_SHARES: Final = (
+AUTO_UNSEAL_WARNING: Final = (
     "WARNING! This server uses auto-unseal, so no unseal keys are generated: only the root key is "
     "replaced. To generate new recovery keys, use -target=recovery."
 )
-DONE: Final = (
+SUCCESS_MESSAGE: Final = (
     "Vault {kind} keys rekeyed to {shares} key shares and a key threshold of {threshold}. Please securely distribute "
     "the key shares printed above."
 )
-DONE_WITHOUT_SHARES: Final = "Success! The root key was replaced. The seal opens Vault without unseal keys."
-VERIFY: Final = (
+SUCCESS_WITHOUT_SHARES_MESSAGE: Final = "Success! The root key was replaced. The seal opens Vault without unseal keys."
+UNVERIFIED_KEYS_NOTICE: Final = (
     "Vault has created a new {kind} key, split into {shares} key shares and a key threshold of {threshold}. These "
     "will not be active until after verification is complete. Please securely distribute the key shares printed above."
 )
-UNSEALS: Final = (
+UNSEAL_THRESHOLD_NOTICE: Final = (
     " When Vault is re-sealed, restarted, or stopped, you must supply at least {threshold} of these keys to unseal it "
     "before it can start servicing requests."
 )
-VERIFY_FOLLOWS: Final = (
+KEEP_CURRENT_KEYS_NOTICE: Final = (
     "Again, these key shares are _not_ valid until verification is performed. Do not lose or discard your current key "
     "shares until after verification is complete or you will be unable to {use} Vault. If you cancel the rekey "
     "process or seal Vault before verification is complete the new shares will be discarded and the current shares "
     "will remain valid."
 )
-NO_TERMINAL: Final = """An error occurred attempting to ask for the unseal key. The raw error message is
+NO_TERMINAL_MESSAGE: Final = """An error occurred attempting to ask for the unseal key. The raw error message is
 shown below, but usually this is because you attempted to pipe a value into the
 command or you are executing outside of a terminal (tty). If you want to pipe
 the value, pass "-" as the argument to read from stdin. The raw error was:  {error}"""
@@ -72,53 +72,53 @@ def _select_base_path(context: Context) -> str:
 
 def _run_rekey(context: Context) -> int:
     flags = context.flags
-    base = _select_base_path(context)
+    base_path = _select_base_path(context)
     step = "verify" if flags.get_bool("verify") else "init"
-    backup = "recovery-key-backup" if _parse_target(context) == "recovery" else "backup"
+    backup_endpoint = "recovery-key-backup" if _parse_target(context) == "recovery" else "backup"
     if flags.get_bool("backup-delete"):
-        context.call("Error deleting backed up keys", "DELETE", f"sys/rekey/{backup}")
+        context.call("Error deleting backed up keys", "DELETE", f"sys/rekey/{backup_endpoint}")
         context.streams.print_line("Success! Deleted backed up keys (if they existed)")
         return OK
     if flags.get_bool("backup-retrieve"):
-        reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup}")
+        reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup_endpoint}")
         return print_secret(context, reply.envelope())
     if flags.get_bool("cancel"):
-        context.call("Error canceling rekey", "DELETE", f"{base}/{step}")
+        context.call("Error canceling rekey", "DELETE", f"{base_path}/{step}")
         context.streams.print_line("Success! Canceled rekeying (if it was started)")
         return OK
     if flags.get_bool("init"):
-        return _start_rekey(context, base)
+        return _start_rekey(context, base_path)
     if flags.get_bool("status"):
-        return _print_status(context, context.call("Error reading rekey status", "GET", f"{base}/{step}").data())
-    return _submit_share(context, base)
+        return _print_status(context, context.call("Error reading rekey status", "GET", f"{base_path}/{step}").data())
+    return _submit_share(context, base_path)
 
 
-def _start_rekey(context: Context, base: str) -> int:
+def _start_rekey(context: Context, base_path: str) -> int:
     flags = context.flags
-    keys = read_keys("pgp-keys", flags.get_list("pgp-keys"))
+    pgp_keys = read_keys("pgp-keys", flags.get_list("pgp-keys"))
     body: Body = {
         "secret_shares": flags.get_int("key-shares"),
         "secret_threshold": flags.get_int("key-threshold"),
-        "pgp_keys": keys or None,
+        "pgp_keys": pgp_keys or None,
         "backup": flags.get_bool("backup"),
         "require_verification": flags.get_bool("verify"),
     }
-    status = context.call("Error initializing rekey", "PUT", f"{base}/init", body).data()
+    status = context.call("Error initializing rekey", "PUT", f"{base_path}/init", body).data()
     if context.format == "table":
         print_warnings(context, _coerce_strings(status.get("warnings")))
     if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.get_int("key-shares"):
-        context.streams.print_stderr(wrap_text(NO_SHARES, 0) + "\n")
-    elif context.format == "table" and not keys:
-        context.streams.print_stderr(wrap_text(NOT_PROTECTED, 0) + "\n")
+        context.streams.print_stderr(wrap_text(AUTO_UNSEAL_WARNING, 0) + "\n")
+    elif context.format == "table" and not pgp_keys:
+        context.streams.print_stderr(wrap_text(NO_PGP_KEYS_WARNING, 0) + "\n")
     elif context.format == "table" and not flags.get_bool("backup"):
-        context.streams.print_stderr(wrap_text(NOT_BACKED_UP, 0) + "\n")
+        context.streams.print_stderr(wrap_text(NO_BACKUP_WARNING, 0) + "\n")
     return _print_status(context, status)
 
 
-def _submit_share(context: Context, base: str) -> int:
+def _submit_share(context: Context, base_path: str) -> int:
     is_verification = context.flags.get_bool("verify")
     step, verb = ("verify", "verify") if is_verification else ("init", "update")
-    status = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
+    status = context.call("Error getting rekey status", "GET", f"{base_path}/{step}").data()
     is_started = bool(status.get("started")) or bool(is_verification and status.get("nonce"))
     if not is_started:
         raise UsageFailed(
@@ -128,17 +128,19 @@ def _submit_share(context: Context, base: str) -> int:
             ),
         )
     nonce, key = _read_nonce_and_key(context, format_go_value(status.get("nonce", "")))
-    response = context.call("Error posting unseal key", "PUT", f"{base}/{verb}", {"key": key, "nonce": nonce}).data()
+    response = context.call(
+        "Error posting unseal key", "PUT", f"{base_path}/{verb}", {"key": key, "nonce": nonce}
+    ).data()
     if not response.get("complete"):
-        current = context.call("Error getting rekey status", "GET", f"{base}/{step}").data()
-        return _print_status(context, current)
+        current_status = context.call("Error getting rekey status", "GET", f"{base_path}/{step}").data()
+        return _print_status(context, current_status)
     if is_verification:
         context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
         return OK
     return print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, status, response))
 
 
-def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
+def _read_nonce_and_key(context: Context, current_nonce: str) -> tuple[str, str]:
     """Return the nonce and the key share. A share passed as an argument requires an explicit `-nonce`."""
     nonce = context.flags.get_string("nonce")
     if context.arguments:
@@ -148,11 +150,11 @@ def _read_nonce_and_key(context: Context, current: str) -> tuple[str, str]:
         return nonce, key
     if context.flags.get_bool("non-interactive"):
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
-    context.streams.print_stderr(f"Rekey operation nonce: {current}")
+    context.streams.print_stderr(f"Rekey operation nonce: {current_nonce}")
     try:
-        return nonce or current, context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
+        return nonce or current_nonce, context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
     except NotTerminal as error:
-        raise UsageFailed(NO_TERMINAL.format(error=error)) from error
+        raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
 
 def _print_status(context: Context, status: Body) -> int:
@@ -194,7 +196,7 @@ def _print_keys(context: Context, status: Body, response: Body) -> int:
         context.streams.print_line(f"Key {index + 1}{label}: {key}")
     context.streams.print_line(f"\nOperation nonce: {format_go_value(response.get('nonce', ''))}")
     if not keys:
-        context.streams.print_line("\n" + DONE_WITHOUT_SHARES)
+        context.streams.print_line("\n" + SUCCESS_WITHOUT_SHARES_MESSAGE)
         return OK
     kind = _parse_target(context)
     counts = {
@@ -202,14 +204,14 @@ def _print_keys(context: Context, status: Body, response: Body) -> int:
         "threshold": format_go_value(status.get("t", 0)),
         "kind": kind,
     }
-    unseal_note = UNSEALS if kind == "unseal" else ""
+    unseal_note = UNSEAL_THRESHOLD_NOTICE if kind == "unseal" else ""
     if response.get("verification_required"):
-        context.streams.print_line("\n" + wrap_text((VERIFY + unseal_note).format(**counts), 0))
-        use = "unseal" if kind == "unseal" else "perform operations on"
-        context.streams.print_line("\n" + wrap_text(VERIFY_FOLLOWS.format(use=use), 0))
+        context.streams.print_line("\n" + wrap_text((UNVERIFIED_KEYS_NOTICE + unseal_note).format(**counts), 0))
+        key_purpose = "unseal" if kind == "unseal" else "perform operations on"
+        context.streams.print_line("\n" + wrap_text(KEEP_CURRENT_KEYS_NOTICE.format(use=key_purpose), 0))
         context.streams.print_line(f"\nVerification nonce: {format_go_value(response.get('verification_nonce', ''))}")
         return OK
-    context.streams.print_line("\n" + wrap_text((DONE + unseal_note).format(**counts), 0))
+    context.streams.print_line("\n" + wrap_text((SUCCESS_MESSAGE + unseal_note).format(**counts), 0))
     return OK
 
 
@@ -226,10 +228,15 @@ REKEY: Final = Command(
     _run_rekey,
     flags=(
         FORMAT,
-        Flag("cancel", "Stop the rekey in progress.", kind="bool", section=_COMMON),
-        Flag("init", "Start a rekey.", kind="bool", section=_COMMON),
+        Flag("cancel", "Stop the rekey in progress.", kind="bool", section=_COMMON_SECTION),
+        Flag("init", "Start a rekey.", kind="bool", section=_COMMON_SECTION),
         Flag(
-            "key-shares", "Number of key shares to generate.", kind="int", default="5", aliases=("n",), section=_COMMON
+            "key-shares",
+            "Number of key shares to generate.",
+            kind="int",
+            default="5",
+            aliases=("n",),
+            section=_COMMON_SECTION,
         ),
         Flag(
             "key-threshold",
@@ -237,32 +244,32 @@ REKEY: Final = Command(
             kind="int",
             default="3",
             aliases=("t",),
-            section=_COMMON,
+            section=_COMMON_SECTION,
         ),
-        Flag("nonce", "Nonce of the rekey, which every key holder must provide.", section=_COMMON),
-        Flag("pgp-keys", "Files with public keys to encrypt the keys with.", kind="strings", section=_COMMON),
-        Flag("status", "Show the progress of the rekey.", kind="bool", section=_COMMON),
+        Flag("nonce", "Nonce of the rekey, which every key holder must provide.", section=_COMMON_SECTION),
+        Flag("pgp-keys", "Files with public keys to encrypt the keys with.", kind="strings", section=_COMMON_SECTION),
+        Flag("status", "Show the progress of the rekey.", kind="bool", section=_COMMON_SECTION),
         Flag(
             "target",
             'Which keys: "barrier" or "recovery".',
             default="barrier",
             choices=("barrier", "recovery"),
-            section=_COMMON,
+            section=_COMMON_SECTION,
         ),
         Flag(
             "verify",
             "Require verification of the new keys (with -init), or submit a key for verification.",
             kind="bool",
-            section=_COMMON,
+            section=_COMMON_SECTION,
         ),
         Flag(
             "backup",
             "Store an encrypted backup of the keys on the server; requires -pgp-keys.",
             kind="bool",
-            section=_BACKUP,
+            section=_BACKUP_SECTION,
         ),
-        Flag("backup-delete", "Delete the copy.", kind="bool", section=_BACKUP),
-        Flag("backup-retrieve", "Print the copy.", kind="bool", section=_BACKUP),
+        Flag("backup-delete", "Delete the copy.", kind="bool", section=_BACKUP_SECTION),
+        Flag("backup-retrieve", "Print the copy.", kind="bool", section=_BACKUP_SECTION),
     ),
     arguments_max=1,
 )

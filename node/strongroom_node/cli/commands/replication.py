@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.table import escape_controls, format_key_value_
 from strongroom_node.cli.output import print_map, print_map_field, print_value
 from strongroom_node.cli.progress import ProgressLine
 
-_STATES: Final = {
+_STATE_DESCRIPTIONS: Final = {
     "running": "accepts writes",
     "copying": "takes a full copy",
     STREAMING: "follows the primary",
@@ -39,8 +39,8 @@ def format_lag(status: Body) -> str:
 
 def _show_status(context: Context) -> int:
     site, state = Site(context), context.flags.get_string("wait")
-    if state and state not in _STATES:
-        raise UsageFailed(f"-wait must be one of: {', '.join(_STATES)}")
+    if state and state not in _STATE_DESCRIPTIONS:
+        raise UsageFailed(f"-wait must be one of: {', '.join(_STATE_DESCRIPTIONS)}")
     with ProgressLine(context.streams.stderr) as progress:
         status = site.wait_for_state(progress, state) if state else site.read_status(is_lookup=False)
     if context.flags.get_string("field"):
@@ -49,7 +49,7 @@ def _show_status(context: Context) -> int:
         return print_value(context, status)
     rows = [("Mode", status["mode"])]
     if "state" in status:
-        rows.append(("State", f"{status['state']} ({_STATES.get(status['state'], 'unknown')})"))
+        rows.append(("State", f"{status['state']} ({_STATE_DESCRIPTIONS.get(status['state'], 'unknown')})"))
     if "lag_seconds" in status:
         rows.append(("Lag", format_lag(status)))
     rows += [
@@ -81,7 +81,7 @@ def _print_section(context: Context, header: tuple[str, ...], rows: list[list[st
         context.streams.print_table(header, [[escape_controls(cell) or "-" for cell in row] for row in rows])
 
 
-def _show_lost(context: Context) -> int:
+def _show_loss_report(context: Context) -> int:
     site = Site(context)
 
     def read_report() -> Body:
@@ -115,7 +115,7 @@ def _show_lost(context: Context) -> int:
     return OK
 
 
-def _configure(context: Context) -> int:
+def _configure_reads(context: Context) -> int:
     site, flags = Site(context), context.flags
     fields: Body = {}
     if flags.is_provided("serve-reads"):
@@ -138,7 +138,11 @@ STATUS: Final = Command(
     $ vault replication status -address=https://west.example.com:8200
     $ vault replication status -wait=fenced""",
     _show_status,
-    flags=(*OUTPUT, Flag("wait", "First wait until the site is in this state.", choices=tuple(_STATES)), TIMEOUT),
+    flags=(
+        *OUTPUT,
+        Flag("wait", "First wait until the site is in this state.", choices=tuple(_STATE_DESCRIPTIONS)),
+        TIMEOUT,
+    ),
 )
 LOST: Final = Command(
     "[options]",
@@ -146,7 +150,7 @@ LOST: Final = Command(
 The report is exact once the old primary has returned and was fenced. It holds no values.
 
     $ vault replication lost -wait""",
-    _show_lost,
+    _show_loss_report,
     flags=(FORMAT, Flag("wait", "First wait until the report is exact.", kind="bool"), TIMEOUT),
 )
 CONFIG: Final = Command(
@@ -155,7 +159,7 @@ CONFIG: Final = Command(
 They are not replicated, so set them at both sites.
 
     $ vault replication config -serve-reads -max-staleness=10s""",
-    _configure,
+    _configure_reads,
     flags=(
         FORMAT,
         Flag("serve-reads", "Serve reads, and redirect writes to the primary.", kind="*bool"),

@@ -56,7 +56,7 @@ def _switch_over(context: Context) -> int:
 
 
 def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondary_status: Body) -> str:
-    """Return why a switchover could lose writes or fail halfway, or "". It may resume after the demotion."""
+    """Return why a switchover could lose writes or fail halfway, or "". An already demoted primary is accepted."""
     if primary_status.get("state") not in {"running", "idle"}:
         return f"{primary.address} is not the primary; its mode is {primary_status['mode']}."
     if secondary_status["mode"] != "secondary" or secondary_status["cluster_id"] != primary_status["cluster_id"]:
@@ -70,7 +70,7 @@ def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondar
     return ""
 
 
-def _promote(context: Context) -> int:
+def _promote_site(context: Context) -> int:
     site, is_forced = Site(context), context.flags.get_bool("force")
     status = site.read_status()
     if status["mode"] != "secondary":
@@ -104,7 +104,7 @@ def _report_promotion(context: Context, site: Site, report: Body) -> int:
     return code
 
 
-def _demote(context: Context) -> int:
+def _demote_site(context: Context) -> int:
     site = Site(context)
     status = site.read_status()
     if status["mode"] != "primary":
@@ -131,7 +131,7 @@ PROMOTE: Final = Command(
 clients away from the old primary. While both sites work, use "replication switchover".
 
     $ vault replication promote -address=https://west.example.com:8200 -force -yes""",
-    _promote,
+    _promote_site,
     flags=(FORMAT, Flag("force", "Promote at once, even if that loses writes.", kind="bool"), YES),
 )
 DEMOTE: Final = Command(
@@ -140,6 +140,6 @@ DEMOTE: Final = Command(
 the two halves of "replication switchover", for sites that no single machine can reach.
 
     $ vault replication demote -yes""",
-    _demote,
+    _demote_site,
     flags=(FORMAT, YES),
 )

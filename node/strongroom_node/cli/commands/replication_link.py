@@ -24,7 +24,7 @@ def require_secondary_address(context: Context) -> str:
     return address
 
 
-def _link(context: Context) -> int:
+def _link_sites(context: Context) -> int:
     name, flags, address = context.arguments[0], context.flags, require_secondary_address(context)
     primary = Site(context)
     primary_status, secondary_status = primary.read_status(), Site(context, address, token="").read_status()
@@ -90,7 +90,7 @@ def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -
 
 
 def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
-    """Return the token for the secondary, or None for the user's own, which an unlinked cluster must not get."""
+    """Return the secondary's token, or None to use the user's token. That is never sent to an unlinked cluster."""
     if token := variable(context.environment, "SECONDARY_TOKEN"):
         return token
     if not is_new:
@@ -105,7 +105,7 @@ def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
 
 
 def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str:
-    """Revoke a link that the secondary has certainly rejected, so that its name is free again. Return what to do."""
+    """Revoke the link if the secondary rejected it with a 4xx, to free its name. Return advice for the operator."""
     name = context.arguments[0]
     if 400 <= error.status < 500:
         with suppress(CommandFailed):
@@ -118,7 +118,7 @@ def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str
     )
 
 
-def _unlink(context: Context) -> int:
+def _unlink_secondary(context: Context) -> int:
     site, name = Site(context), context.arguments[0]
     status = site.read_status()
     if status["mode"] != "primary":
@@ -137,7 +137,7 @@ def _unlink(context: Context) -> int:
     return report_success(context, f'Unlinked "{name}".')
 
 
-def _disable(context: Context) -> int:
+def _disable_replication(context: Context) -> int:
     site = Site(context)
     mode = site.read_status()["mode"]
     if mode == "disabled":
@@ -164,7 +164,7 @@ A site that is linked for the first time needs one of its own tokens. The comman
 from VAULT_SECONDARY_TOKEN, or prompts for it.
 
     $ vault replication link -secondary=https://west.example.com:8200 -yes west""",
-    _link,
+    _link_sites,
     flags=(
         FORMAT,
         SECONDARY,
@@ -184,7 +184,7 @@ UNLINK: Final = Command(
     """Revokes a secondary of the primary at -address, and rotates the barrier key.
 
     $ vault replication unlink -yes west""",
-    _unlink,
+    _unlink_secondary,
     flags=(FORMAT, YES),
     arguments_min=1,
     arguments_max=1,
@@ -195,6 +195,6 @@ DISABLE: Final = Command(
 primary, use "replication promote" instead.
 
     $ vault replication disable -yes""",
-    _disable,
+    _disable_replication,
     flags=(FORMAT, YES),
 )

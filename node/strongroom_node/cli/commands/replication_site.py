@@ -16,7 +16,7 @@ from strongroom_node.cli.progress import ProgressLine, format_seconds
 
 POLL_INTERVAL_SECONDS: Final = 0.25
 LAG_SECONDS_MAX: Final = 10.0
-"""A secondary that keeps up lags by about a second. With a larger lag, a switchover would interrupt writes for long."""
+"""A healthy secondary lags by about a second. A switchover blocks writes until the secondary has caught up."""
 
 STREAMING: Final = "stream-wals"
 
@@ -24,7 +24,7 @@ TIMEOUT: Final = Flag("timeout", "How long to wait; 0 for no limit.", kind="dura
 
 _API_PATH: Final = "sys/replication/dr/"
 _TRANSIENT_STATUSES: Final = frozenset({0, 502, 503, 504})
-"""No response, or none from an active node, as during an election or while a full copy is installed."""
+"""No response (0) or no active node, as during an election or while a full copy is installed."""
 
 
 def has_caught_up(status: Body) -> bool:
@@ -33,7 +33,7 @@ def has_caught_up(status: Body) -> bool:
 
 
 class Site:
-    """One cluster: that of `-address` with the user's token, unless `address` or `token` name others."""
+    """A client for one site's replication API. It defaults to `-address` and the user's token."""
 
     def __init__(self, context: Context, address: str = "", token: str | None = None) -> None:
         flags, self._context = context.flags, context
@@ -60,7 +60,7 @@ class Site:
         return self.read(f"reading the replication status of {self.address}", "status", is_lookup=is_lookup)
 
     def wait_for_state(self, progress: ProgressLine, state: str) -> Body:
-        """Return the status once the site is in a state, and has caught up if that is `stream-wals`."""
+        """Wait until the site is in `state`, and return its status. For `stream-wals`, it must also have caught up."""
 
         def is_reached(status: Body) -> bool:
             return status.get("state") == state and (state != STREAMING or has_caught_up(status))
@@ -79,7 +79,7 @@ class Site:
         is_done: Callable[[Body], bool],
         describe: Callable[[Body], str],
     ) -> Body:
-        """Repeat `read` until its result is done, through outages. Raises CommandFailed after `-timeout`."""
+        """Call `read` until `is_done` is true, retrying during outages. Raises CommandFailed after `-timeout`."""
         seconds = self._context.flags.get_int("timeout") / SECOND
         deadline = time.monotonic() + seconds
         while True:

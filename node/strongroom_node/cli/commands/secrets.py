@@ -14,10 +14,10 @@ DELEGATED_AUTH: Final = Flag(
 ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
     MountKind(
         noun="secrets engine",
-        enabled="the {}",
-        enabling_failed="Error enabling",
-        listing_failed="Error listing secrets engines",
-        api="sys/mounts",
+        enabled_subject="the {}",
+        enable_error_prefix="Error enabling",
+        list_error_prefix="Error listing secrets engines",
+        api_path="sys/mounts",
         prefix="",
         enable_flags=(DELEGATED_AUTH,),
         tune_flags=(DELEGATED_AUTH,),

@@ -14,8 +14,8 @@ from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import LOG_FLAGS, Flag
 from strongroom_node.config.options import DEV_LISTEN_ADDRESS, ServerOptions
 
-_DEV: Final = "Dev Options"
-_WITHOUT_EFFECT: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "experiment")
+_DEV_SECTION: Final = "Dev Options"
+_IGNORED_FLAGS: Final = ("dev-cluster-json", "dev-ha", "dev-latency", "experiment")
 """Vault flags that are accepted but ignored, so that scripts keep working. `-dev-ha` acts as `-dev`."""
 
 
@@ -23,9 +23,9 @@ def build_server_options(context: Context) -> ServerOptions:
     """Convert the flags to server options. Raises UsageFailed if the server has no configuration."""
     flags = context.flags
     paths = tuple(flags.get_list("config"))
-    has_local = bool(variable(context.environment, "LOCAL_CONFIG"))
+    has_local_config = bool(variable(context.environment, "LOCAL_CONFIG"))
     is_dev = any(flags.get_bool(name) for name in ("dev", "dev-tls", "dev-ha"))
-    if not is_dev and not paths and not has_local:
+    if not is_dev and not paths and not has_local_config:
         raise UsageFailed("Must specify at least one config path using -config")
     return ServerOptions(
         config_paths=paths,
@@ -51,7 +51,7 @@ def build_server_options(context: Context) -> ServerOptions:
 
 def _run_server(context: Context) -> int:
     options = build_server_options(context)
-    for name in _WITHOUT_EFFECT:
+    for name in _IGNORED_FLAGS:
         if context.flags.is_provided(name):
             context.streams.print_stderr(f"WARNING! -{name} has no effect in this version.")
     gc.disable()  # needless collections took a fifth of the load time; `tuning.tune_interpreter` reenables them
@@ -98,25 +98,31 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
         *LOG_FLAGS,
         Flag("pprof-dump-dir", 'To collect profiles, use "debug -target=pprof".', placeholder="ignored"),
         Flag("recovery", "Start in recovery mode: only sys/raw, with a recovery token.", kind="bool"),
-        Flag("dev", "Start a development server.", kind="bool", section=_DEV),
-        Flag("dev-cluster-json", "A file to write the cluster's addresses to.", section=_DEV, is_hidden=True),
-        Flag("dev-ha", "A development server with high availability.", kind="bool", section=_DEV, is_hidden=True),
-        Flag("dev-kv-v1", "Mount secret/ without versions.", kind="bool", section=_DEV),
-        Flag("dev-latency", "Milliseconds of delay in storage.", kind="int", section=_DEV, is_hidden=True),
+        Flag("dev", "Start a development server.", kind="bool", section=_DEV_SECTION),
+        Flag("dev-cluster-json", "A file to write the cluster's addresses to.", section=_DEV_SECTION, is_hidden=True),
+        Flag(
+            "dev-ha", "A development server with high availability.", kind="bool", section=_DEV_SECTION, is_hidden=True
+        ),
+        Flag("dev-kv-v1", "Mount secret/ without versions.", kind="bool", section=_DEV_SECTION),
+        Flag("dev-latency", "Milliseconds of delay in storage.", kind="int", section=_DEV_SECTION, is_hidden=True),
         Flag(
             "dev-listen-address",
             "Where a development server listens.",
             default=DEV_LISTEN_ADDRESS,
             variable="DEV_LISTEN_ADDRESS",
-            section=_DEV,
+            section=_DEV_SECTION,
         ),
-        Flag("dev-no-store-token", "Do not store the root token in the token helper.", kind="bool", section=_DEV),
-        Flag("dev-plugin-dir", "A directory whose plugins a development server registers.", section=_DEV),
-        Flag("dev-root-token-id", "The root token.", variable="DEV_ROOT_TOKEN_ID", section=_DEV),
-        Flag("dev-tls", "A development server with TLS and its own CA.", kind="bool", section=_DEV),
-        Flag("dev-tls-cert-dir", "Where the CA and certificates are written.", section=_DEV),
-        Flag("dev-tls-san", "One more name for the certificate. May be repeated.", kind="strings", section=_DEV),
-        Flag("dev-no-kv", "Mount nothing at secret/.", kind="bool", section=_DEV, is_hidden=True),
+        Flag(
+            "dev-no-store-token", "Do not store the root token in the token helper.", kind="bool", section=_DEV_SECTION
+        ),
+        Flag("dev-plugin-dir", "A directory whose plugins a development server registers.", section=_DEV_SECTION),
+        Flag("dev-root-token-id", "The root token.", variable="DEV_ROOT_TOKEN_ID", section=_DEV_SECTION),
+        Flag("dev-tls", "A development server with TLS and its own CA.", kind="bool", section=_DEV_SECTION),
+        Flag("dev-tls-cert-dir", "Where the CA and certificates are written.", section=_DEV_SECTION),
+        Flag(
+            "dev-tls-san", "One more name for the certificate. May be repeated.", kind="strings", section=_DEV_SECTION
+        ),
+        Flag("dev-no-kv", "Mount nothing at secret/.", kind="bool", section=_DEV_SECTION, is_hidden=True),
     ),
     has_client=False,
 )

@@ -120,7 +120,7 @@ def _restore_snapshot(context: Context) -> int:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
     except ClientError as error:
         raise CommandFailed(f"Error installing the snapshot: {error}") from error
-    details = "".join(f" {word} {meta[name]}" for name, word in _META_LABELS.items() if meta.get(name))
+    details = "".join(f" {label} {meta[name]}" for name, label in _META_LABELS.items() if meta.get(name))
     context.streams.print_stderr(f"Success! The snapshot{details} has replaced all data in storage.")
     if context.flags.get_bool("force"):
         context.streams.print_stderr(wrap_text(OTHER_KEYS_NOTICE.format(program=context.program), 0))

@@ -16,9 +16,9 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine, track_upload
 
-BAD: Final = 1
-NOT_VERIFIED: Final = 2
-_LOCAL_STEPS: Final = 3
+EXIT_BAD_SNAPSHOT: Final = 1
+EXIT_NOT_VERIFIED: Final = 2
+_LOCAL_STEP_COUNT: Final = 3
 """Reading, decrypting and checking versions. `-boot` adds one."""
 
 _API_PATH: Final = "sys/storage/raft/snapshot-verify"
@@ -45,7 +45,7 @@ def _verify_snapshot(context: Context) -> int:
     else:
         for line in _describe_verdict(verdict):
             context.streams.print_line(escape_controls(line))
-    return {"good": OK, "bad": BAD}.get(verdict["result"], NOT_VERIFIED)
+    return {"good": OK, "bad": EXIT_BAD_SNAPSHOT}.get(verdict["result"], EXIT_NOT_VERIFIED)
 
 
 def _verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) -> dict[str, Any]:
@@ -72,7 +72,7 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
     def show_phase(phase: str, fraction: float) -> None:
         if phase not in phases:
             phases.append(phase)
-            progress.start_step(len(phases), _LOCAL_STEPS + context.flags.get_bool("boot"))
+            progress.start_step(len(phases), _LOCAL_STEP_COUNT + context.flags.get_bool("boot"))
         progress.show_bar(phase, fraction)
 
     try:

@@ -16,7 +16,7 @@ from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_secret
 from strongroom_node.cli.streams import read_file
 
-KEYS: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
+DEFAULT_KEY_FILES: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
 """Default key files in `~/.ssh`, in order of preference. Vault uses only the first."""
 _EXTENSIONS: Final = ("agent-forwarding", "port-forwarding", "pty", "user-rc", "X11-forwarding")
 
@@ -47,9 +47,9 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
     role = context.flags.get_string("role")
     if not role:
         raise UsageFailed("-role is needed to have a key signed")
-    private, public = _find_key_files(context)
+    private_key_path, public_key_path = _find_key_files(context)
     try:
-        key = read_file(public).decode()
+        key = read_file(public_key_path).decode()
     except ValueError as error:
         raise UsageFailed(f"Error reading the public key: {error}") from error
     body = {
@@ -58,28 +58,28 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
         "cert_type": "user",
         "extensions": {f"permit-{name}": "" for name in _EXTENSIONS},
     }
-    reply = context.call(f"Error signing {public}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
+    reply = context.call(f"Error signing {public_key_path}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
     if context.flags.get_bool("no-exec"):
         return print_secret(context, reply.envelope())
     with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as directory:
         certificate = _write_file(directory, "certificate", _get_field(reply, "signed_key"))
-        known_hosts, strict = (
+        known_hosts, strict_checking = (
             context.flags.get_string("user-known-hosts-file"),
             context.flags.get_string("strict-host-key-checking"),
         )
         if host_ca_mount := context.flags.get_string("host-key-mount-point").strip("/"):
             response = context.call("Error reading the host CA", "GET", f"{host_ca_mount}/config/ca")
-            names = context.flags.get_string("host-key-hostnames")
+            hostnames = context.flags.get_string("host-key-hostnames")
             known_hosts = _write_file(
-                directory, "known_hosts", f"@cert-authority {names} {_get_field(response, 'public_key')}"
+                directory, "known_hosts", f"@cert-authority {hostnames} {_get_field(response, 'public_key')}"
             )
-            strict = "yes"
+            strict_checking = "yes"
         identity_options = [
             "-i",
-            private,
+            private_key_path,
             "-o",
             f"CertificateFile={certificate}",
-            *_build_host_key_options(known_hosts, strict),
+            *_build_host_key_options(known_hosts, strict_checking),
         ]
         return _run_program([context.flags.get_string("ssh-executable"), *identity_options, f"{user}@{host}", *options])
 
@@ -87,10 +87,10 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
 def _find_key_files(context: Context) -> tuple[str, str]:
     """Return the private and public key paths from the flags, or else those of the first default key that exists."""
     directory = os.path.join(context.environment.get("HOME", ""), ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
-    paths = [os.path.join(directory, name) for name in KEYS]  # noqa: PTH118
+    paths = [os.path.join(directory, name) for name in DEFAULT_KEY_FILES]  # noqa: PTH118
     default_path = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
-    public = context.flags.get_string("public-key-path") or f"{default_path}.pub"
-    return context.flags.get_string("private-key-path") or public.removesuffix(".pub"), public
+    public_key_path = context.flags.get_string("public-key-path") or f"{default_path}.pub"
+    return context.flags.get_string("private-key-path") or public_key_path.removesuffix(".pub"), public_key_path
 
 
 def _write_file(directory: str, name: str, text: str) -> str:
@@ -113,10 +113,10 @@ def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[
     if context.flags.get_bool("no-exec"):
         return print_secret(context, reply.envelope())
     password = _get_field(reply, "key")
-    hosts = _build_host_key_options(
+    host_key_options = _build_host_key_options(
         context.flags.get_string("user-known-hosts-file"), context.flags.get_string("strict-host-key-checking")
     )
-    command = [context.flags.get_string("ssh-executable"), *hosts, f"{user}@{host}", *options]
+    command = [context.flags.get_string("ssh-executable"), *host_key_options, f"{user}@{host}", *options]
     import shutil
 
     sshpass = shutil.which("sshpass", path=context.environment.get("PATH"))
@@ -164,8 +164,8 @@ def _open_secret_pipe(text: str) -> Iterator[int]:
 # --- Running ssh
 
 
-def _build_host_key_options(known_hosts: str, strict: str) -> list[str]:
-    host_key_options = (("UserKnownHostsFile", known_hosts), ("StrictHostKeyChecking", strict))
+def _build_host_key_options(known_hosts: str, strict_checking: str) -> list[str]:
+    host_key_options = (("UserKnownHostsFile", known_hosts), ("StrictHostKeyChecking", strict_checking))
     return [word for name, value in host_key_options if value for word in ("-o", f"{name}={value}")]
 
 

@@ -57,8 +57,8 @@ _OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_KE
 def read_status(context: Context) -> Body:
     """Return the combined seal and leader status, in Vault's key order. Raises CommandFailed with exit code 1."""
     try:
-        seal = context.call("Error checking seal status", "GET", "sys/seal-status").data()
-        return merge_status(seal, read_leader_status(context, is_sealed=bool(seal.get("sealed"))))
+        seal_status = context.call("Error checking seal status", "GET", "sys/seal-status").data()
+        return merge_status(seal_status, read_leader_status(context, is_sealed=bool(seal_status.get("sealed"))))
     except CommandFailed as error:
         raise CommandFailed(str(error), 1) from error
 
@@ -73,10 +73,12 @@ def read_leader_status(context: Context, *, is_sealed: bool) -> Body:
         raise
 
 
-def merge_status(seal: Body, leader: Body) -> Body:
+def merge_status(seal_status: Body, leader_status: Body) -> Body:
     """Merge the seal status and the leader status into one dict."""
-    merged = {key: seal[key] for key in (*SEAL_KEYS, *sorted(set(seal) - set(SEAL_KEYS))) if key in seal}
-    merged.update({key: leader[key] for key in LEADER_KEYS if key in leader})
+    merged = {
+        key: seal_status[key] for key in (*SEAL_KEYS, *sorted(set(seal_status) - set(SEAL_KEYS))) if key in seal_status
+    }
+    merged.update({key: leader_status[key] for key in LEADER_KEYS if key in leader_status})
     merged.setdefault("ha_enabled", False)
     ordered_status = {key: merged[key] for key in (*SEAL_KEYS, *LEADER_KEYS) if key in merged}
     return {key: value for key, value in ordered_status.items() if value or key not in _OMITTED_WHEN_EMPTY}

@@ -87,7 +87,7 @@ def _change_associations(context: Context, action: str) -> int:
                 )
             except CommandFailed as error:
                 failures.append(error)
-                if error.status not in {400, 403}:  # it would be the same for the other secrets
+                if error.status not in {400, 403}:  # the other secrets would fail too
                     break
                 continue
             associations = list(response.data()["associated_secrets"].values())
@@ -106,7 +106,7 @@ def _change_associations(context: Context, action: str) -> int:
 
 
 def _show_status(context: Context) -> int:
-    selected = [parse_destination(argument) for argument in context.arguments]
+    selected_destinations = [parse_destination(argument) for argument in context.arguments]
     if argument := context.flags.get_string("secret"):
         secret = _resolve_secret(context, argument)
         error_prefix = f"Error reading the status of {_format_secret(secret)}"
@@ -117,10 +117,10 @@ def _show_status(context: Context) -> int:
             [
                 {"destination": key, **secret, **entry}
                 for key, entry in statuses.items()
-                if key in (selected or statuses)
+                if key in (selected_destinations or statuses)
             ],
         )
-    destinations = selected or list_destinations(context)
+    destinations = selected_destinations or list_destinations(context)
     entries: list[Body] = []
     with ProgressLine(context.streams.stderr) as progress:
         for count, destination in enumerate(destinations):

@@ -23,14 +23,14 @@ CREDENTIAL_FIELDS: Final = frozenset({"secret_access_key", "client_secret", "cre
 POLL_INTERVAL_SECONDS: Final = 2.0
 """Each poll of a deletion lists the remaining associations, which can be 5 MB."""
 
-STALL_SECONDS: Final = 90.0
+STALL_TIMEOUT_SECONDS: Final = 90.0
 """Longer than a failover, and than the longest retry delay of an unreachable cloud."""
 
 _DESTINATION: Final = re.compile(rf"({'|'.join(TYPES)})/\w([\w.-]*\w)?", re.ASCII)
 
 
 def parse_destination(argument: str) -> str:
-    """Return an argument that names a destination. Raises UsageFailed."""
+    """Check that an argument has the form TYPE/NAME, and return it. Raises UsageFailed."""
     if not _DESTINATION.fullmatch(argument):
         raise UsageFailed(f"A destination is TYPE/NAME, such as aws-sm/shop. The types are {', '.join(TYPES)}")
     return argument
@@ -55,7 +55,7 @@ def is_failed(entry: Body) -> bool:
     return str(entry["sync_status"]).endswith("_ERROR")
 
 
-def _list(context: Context) -> int:
+def _print_destinations(context: Context) -> int:
     destinations = list_destinations(context)
     if context.format != "table":
         return print_value(context, destinations)
@@ -66,7 +66,7 @@ def _list(context: Context) -> int:
     return OK
 
 
-def _read(context: Context) -> int:
+def _read_destination(context: Context) -> int:
     destination = parse_destination(context.arguments[0])
     data = context.call(f"Error reading {destination}", "GET", f"{API_PATH}/{destination}", not_found_ok=True).data()
     if "options" not in data:
@@ -78,7 +78,7 @@ def _read(context: Context) -> int:
     return print_map(context, data | details | options | {"custom_tags": tags or "none"})
 
 
-def _write(context: Context) -> int:
+def _write_destination(context: Context) -> int:
     destination, arguments = parse_destination(context.arguments[0]), context.arguments[1:]
     if sum(argument == "-" or argument.endswith("=-") for argument in arguments) > 1:
         raise UsageFailed("Standard input can be read only once; use KEY=@FILE for the other values")
@@ -119,7 +119,7 @@ def _read_credential(context: Context, key: str, source: str) -> str:
     return value.strip()
 
 
-def _delete(context: Context) -> int:
+def _delete_destination(context: Context) -> int:
     destination, flags = parse_destination(context.arguments[0]), context.flags
     is_purge, keeps_copies = flags.get_bool("purge"), flags.get_bool("keep-copies")
     if is_purge and keeps_copies:
@@ -142,9 +142,9 @@ def _delete(context: Context) -> int:
 
 
 def _wait_for_deletion(context: Context, progress: ProgressLine, destination: str, total: int) -> None:
-    """Return once the destination is gone. Raises CommandFailed if the server cannot delete a copy, or is stalled."""
+    """Wait until the destination is deleted. Raises CommandFailed if the server cannot delete a copy, or is stalled."""
     count, changed_at = total, time.monotonic()
-    while time.monotonic() < changed_at + STALL_SECONDS:
+    while time.monotonic() < changed_at + STALL_TIMEOUT_SECONDS:
         try:
             entries = read_associations(context, destination)
         except CommandFailed as error:
@@ -164,13 +164,15 @@ def _wait_for_deletion(context: Context, progress: ProgressLine, destination: st
     )
 
 
-LIST: Final = Command("[options]", "Lists the sync destinations of the namespace.", _list, flags=(FORMAT,))
+LIST: Final = Command(
+    "[options]", "Lists the sync destinations of the namespace.", _print_destinations, flags=(FORMAT,)
+)
 READ: Final = Command(
     "[options] TYPE/NAME",
     """Prints the settings of a sync destination, with its credentials masked.
 
     $ vault sync destination read aws-sm/shop""",
-    _read,
+    _read_destination,
     flags=(FORMAT,),
     arguments_min=1,
     arguments_max=1,
@@ -187,7 +189,7 @@ All types have granularity and secret_name_template. A credential is read from a
 or from standard input or a prompt (-), and never from the command line.
 
     $ vault sync destination write gcp-sm/shop credentials=@key.json""",
-    _write,
+    _write_destination,
     flags=(FORMAT, Flag("tag", "A key=value tag of the copies. May be repeated; replaces all tags.", kind="key=value")),
     arguments_min=1,
     arguments_max=MANY,
@@ -197,7 +199,7 @@ DELETE: Final = Command(
     """Deletes a sync destination, and waits until it is gone.
 
     $ vault sync destination delete -purge -yes aws-sm/shop""",
-    _delete,
+    _delete_destination,
     flags=(
         FORMAT,
         Flag("purge", "Also delete the copies of its secrets in the cloud.", kind="bool"),

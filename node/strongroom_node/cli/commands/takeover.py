@@ -21,13 +21,13 @@ from strongroom_node.cli.formats.takeover import describe_plan, describe_report,
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine, format_seconds
 
-FAILED: Final = 1
-_INTERRUPTED: Final = "The takeover was interrupted. Nothing was written."
+EXIT_FAILED: Final = 1
+_INTERRUPTED_MESSAGE: Final = "The takeover was interrupted. Nothing was written."
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
 
 class _Stopwatch:
-    """Measures a run without its prompts, because operators plan their outage by this time."""
+    """Measures the duration of a takeover, excluding prompts. Operators use it to plan their downtime."""
 
     def __init__(self) -> None:
         self._start_time = time.monotonic()
@@ -49,7 +49,7 @@ def _run_takeover(context: Context) -> int:
         raise UsageFailed("Specify -config, and -from-snapshot or -from-config")
     consents = {*flags.get_list("omit"), *_read_consents(flags.get_list("omit-file"))}
     stopwatch = _Stopwatch()
-    result = _convert(context, consents, stopwatch)
+    result = _convert_backup(context, consents, stopwatch)
     duration = format_seconds(stopwatch.elapsed_seconds)
     is_table = context.format == "table"
     if is_table:
@@ -59,14 +59,14 @@ def _run_takeover(context: Context) -> int:
         print_value(context, result.report)
     for path in sorted(consents - {entry["path"] for entry in result.report["omitted"]}):
         context.streams.print_stderr(f'Warning: the consent to "{escape_controls(path)}" matches no omission.')
-    writes = flags.get_bool("yes")
-    if writes and result.missing_consents:
+    is_confirmed = flags.get_bool("yes")
+    if is_confirmed and result.missing_consents:
         paths = "".join(f"\n  {path}" for path in result.missing_consents)
-        raise CommandFailed(f"Nothing was written. These omissions need consent with -omit:{paths}", FAILED)
+        raise CommandFailed(f"Nothing was written. These omissions need consent with -omit:{paths}", EXIT_FAILED)
     print_note = context.streams.print_line if is_table else context.streams.print_stderr
-    for line in describe_success(result, duration) if writes else describe_plan(result, duration):
+    for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
         print_note(line)
-    return OK if writes else PENDING
+    return OK if is_confirmed else PENDING
 
 
 def _read_consents(paths: list[str]) -> Iterator[str]:
@@ -75,17 +75,17 @@ def _read_consents(paths: list[str]) -> Iterator[str]:
         try:
             text = decode_document(Path(path).read_bytes(), path)
         except OSError as error:
-            raise CommandFailed(f"Error reading -omit-file {path}: {error.strerror}", FAILED) from error
+            raise CommandFailed(f"Error reading -omit-file {path}: {error.strerror}", EXIT_FAILED) from error
         except ValueError as error:
-            raise CommandFailed(f"Error reading -omit-file: {error}", FAILED) from error
+            raise CommandFailed(f"Error reading -omit-file: {error}", EXIT_FAILED) from error
         yield from filter(None, map(str.lstrip, text.splitlines()))
 
 
-def _convert(context: Context, consents: set[str], stopwatch: _Stopwatch) -> Any:
+def _convert_backup(context: Context, consents: set[str], stopwatch: _Stopwatch) -> Any:
     try:
         run = import_module("strongroom_node.takeover.run")
     except ImportError as error:
-        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", FAILED) from error
+        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", EXIT_FAILED) from error
     import_module("strongroom_storage.process_memory").disable_core_dumps()
     flags = context.flags
     progress = ProgressLine(context.streams.stderr)
@@ -103,7 +103,7 @@ def _convert(context: Context, consents: set[str], stopwatch: _Stopwatch) -> Any
         if phase == "Writing":
             is_writing.set()
         if is_interrupted.is_set():
-            raise CommandFailed(_INTERRUPTED, FAILED)
+            raise CommandFailed(_INTERRUPTED_MESSAGE, EXIT_FAILED)
         progress.start_step(_STEPS.index(phase) + 1, len(_STEPS) - (not flags.get_bool("yes")))
         progress.show_count(phase, count, "records", total)
 
@@ -118,37 +118,38 @@ def _convert(context: Context, consents: set[str], stopwatch: _Stopwatch) -> Any
         on_progress=show_phase,
     )
     try:
-        with (
-            _handle_first_signal(interrupt),
-            progress,
-            redirect_stdout(sys.stderr),
-        ):  # the log goes to stdout
+        # The server code logs to standard output, which is reserved for the report.
+        with _handle_first_signal(interrupt), progress, redirect_stdout(sys.stderr):
             return run.take_over(options)
     except run.TakeoverFailed as error:
-        raise CommandFailed(f"Error taking over: {escape_controls(str(error))}", FAILED) from error
+        raise CommandFailed(f"Error taking over: {escape_controls(str(error))}", EXIT_FAILED) from error
     except KeyboardInterrupt as error:
-        raise CommandFailed(_INTERRUPTED, FAILED) from error
+        raise CommandFailed(_INTERRUPTED_MESSAGE, EXIT_FAILED) from error
 
 
 @contextmanager
 def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
     """Call `interrupt` for the first signal, and ignore further ones, so that temporary files are deleted."""
-    is_main = threading.current_thread() is threading.main_thread()
-    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main else ()
-    previous = {number: handler for number in signals if (handler := signal.getsignal(number)) != signal.SIG_IGN}
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main_thread else ()
+    previous_handlers = {
+        signal_number: handler
+        for signal_number in signals
+        if (handler := signal.getsignal(signal_number)) != signal.SIG_IGN
+    }
 
     def handle_signal(*_arguments: object) -> None:
-        for number in previous:
-            signal.signal(number, signal.SIG_IGN)
+        for signal_number in previous_handlers:
+            signal.signal(signal_number, signal.SIG_IGN)
         interrupt()
 
-    for number in previous:
-        signal.signal(number, handle_signal)
+    for signal_number in previous_handlers:
+        signal.signal(signal_number, handle_signal)
     try:
         yield
     finally:
-        for number, handler in previous.items():
-            signal.signal(number, handler)
+        for signal_number, handler in previous_handlers.items():
+            signal.signal(signal_number, handler)
 
 
 TAKEOVER: Final = Command(

@@ -27,8 +27,8 @@ def _send_wrapped_key(context: Context, action: str) -> int:
         raise UsageFailed(f"{path} is no transit key: name one as transit/keys/orders")
     data = parse_data(options, context.streams)
     key = _read_key_material(context, key_argument)
-    public = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
-    body = {**data, "ciphertext": _wrap_key(key, str(public.get("public_key"))), "hash_function": "SHA256"}
+    wrapping_key = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
+    body = {**data, "ciphertext": _wrap_key(key, str(wrapping_key.get("public_key"))), "hash_function": "SHA256"}
     target = f"{mount}/keys/{name}/{action}"
     return print_write_response(
         context, context.call("Error importing the key", "PUT", target, body).envelope(), target
@@ -56,15 +56,15 @@ def _wrap_key(key: bytes, wrapping_key: str) -> str:
     from cryptography.hazmat.primitives.keywrap import aes_key_wrap_with_padding
 
     try:
-        public = serialization.load_pem_public_key(wrapping_key.encode())
+        public_key = serialization.load_pem_public_key(wrapping_key.encode())
     except ValueError as error:
         raise CommandFailed("The server's wrapping key cannot be read") from error
-    if not isinstance(public, rsa.RSAPublicKey):
+    if not isinstance(public_key, rsa.RSAPublicKey):
         raise CommandFailed("The server's wrapping key is no RSA key")
     ephemeral_key = AESGCM.generate_key(256)
     oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
     return base64.b64encode(
-        public.encrypt(ephemeral_key, oaep) + aes_key_wrap_with_padding(ephemeral_key, key)
+        public_key.encrypt(ephemeral_key, oaep) + aes_key_wrap_with_padding(ephemeral_key, key)
     ).decode()
 
 

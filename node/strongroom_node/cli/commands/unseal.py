@@ -13,25 +13,25 @@ from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
 KEY_PROMPT: Final = "Unseal Key (will be hidden): "
-NO_TERMINAL: Final = """An error occurred attempting to ask for an unseal key. The raw error message
+NO_TERMINAL_MESSAGE: Final = """An error occurred attempting to ask for an unseal key. The raw error message
 is shown below, but usually this is because you attempted to pipe a value
 into the unseal command or you are executing outside of a terminal (tty). You
 should run the unseal command from a terminal for maximum security. If this
 is not an option, pass "-" as the argument to read the unseal key from stdin.
 The raw error was:  {error}"""
 
-DUPLICATE_SHARE: Final = (
+DUPLICATE_SHARE_NOTICE: Final = (
     "This share was already submitted and counts only once: the progress is still {progress}/{threshold}."
 )
-JOIN_PENDING: Final = (
+JOIN_PENDING_HINT: Final = (
     "If this node should join an existing cluster, do not initialize it: it is waiting to join, and its "
     "log shows why it has not joined yet."
 )
-JOIN_STARTED: Final = (
+JOIN_STARTED_NOTICE: Final = (
     "The threshold is reached, and this node is joining its cluster. It unseals once it has received the "
     "cluster's data. If it does not, check the active node's log."
 )
-SHARES_DISCARDED: Final = (
+SHARES_DISCARDED_HINT: Final = (
     "These shares do not combine to the key: one was mistyped, belongs to another cluster, or is from "
     "before or after a rekey. All submitted shares were discarded, so start again with the first."
 )
@@ -40,13 +40,13 @@ SHARES_DISCARDED: Final = (
 def _unseal_server(context: Context) -> int:
     flags = context.flags
     if flags.get_bool("reset"):
-        seal = context.call("Error resetting unseal process", "PUT", "sys/unseal", {"reset": True}).data()
+        seal_status = context.call("Error resetting unseal process", "PUT", "sys/unseal", {"reset": True}).data()
     else:
-        seal = _submit_share(
+        seal_status = _submit_share(
             context, {"key": _read_share(context), "reset": False, "migrate": flags.get_bool("migrate")}
         )
-    leader = read_leader_status(context, is_sealed=bool(seal.get("sealed")))
-    print_status(context, merge_status(seal, leader))
+    leader_status = read_leader_status(context, is_sealed=bool(seal_status.get("sealed")))
+    print_status(context, merge_status(seal_status, leader_status))
     return OK
 
 
@@ -55,24 +55,24 @@ def _submit_share(context: Context, body: Body) -> Body:
     error_prefix = "Error unsealing"
     previous_progress = 0 if context.create_client().is_dry_run else _read_progress(context, error_prefix)
     try:
-        seal = context.call(error_prefix, "PUT", "sys/unseal", body).data()
+        seal_status = context.call(error_prefix, "PUT", "sys/unseal", body).data()
     except CommandFailed as error:
         if "Vault is not initialized" in str(error):
-            raise CommandFailed(f"{error}\n\n{wrap_text(JOIN_PENDING, 0)}") from error
+            raise CommandFailed(f"{error}\n\n{wrap_text(JOIN_PENDING_HINT, 0)}") from error
         is_removed = "was removed from its cluster" in str(error)
         if previous_progress and error.status and not is_removed and not _read_progress(context, error_prefix):
-            raise CommandFailed(f"{error}\n\n{wrap_text(SHARES_DISCARDED, 0)}") from error
+            raise CommandFailed(f"{error}\n\n{wrap_text(SHARES_DISCARDED_HINT, 0)}") from error
         raise
-    progress = seal.get("progress") if previous_progress and seal.get("sealed") else None
-    if seal.get("duplicate_share") or progress == previous_progress:  # Vault and earlier releases lack the field
+    progress = seal_status.get("progress") if previous_progress and seal_status.get("sealed") else None
+    if seal_status.get("duplicate_share") or progress == previous_progress:  # Vault and earlier releases lack the field
         context.streams.print_stderr(
-            DUPLICATE_SHARE.format(
-                progress=format_go_value(seal.get("progress")), threshold=format_go_value(seal.get("t"))
+            DUPLICATE_SHARE_NOTICE.format(
+                progress=format_go_value(seal_status.get("progress")), threshold=format_go_value(seal_status.get("t"))
             )
         )
     elif progress == 0:
-        context.streams.print_stderr(wrap_text(JOIN_STARTED, 0))
-    return seal
+        context.streams.print_stderr(wrap_text(JOIN_STARTED_NOTICE, 0))
+    return seal_status
 
 
 def _read_progress(context: Context, error_prefix: str) -> int:
@@ -93,7 +93,7 @@ def _read_share(context: Context) -> str:
     try:
         return context.streams.prompt_hidden(KEY_PROMPT).strip()
     except NotTerminal as error:
-        raise UsageFailed(NO_TERMINAL.format(error=error)) from error
+        raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
 
 def _seal_server(context: Context) -> int:

@@ -22,13 +22,13 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
-PAGE_RESULTS: Final = 1000
+PAGE_RESULTS_MAX: Final = 1000
 """The server's maximum per response."""
 
 FREQUENT_LOGINS_MIN: Final = 100
-"""Fewer logins are no load, however few requests follow each."""
+"""Fewer logins cause negligible load, so the caller gets no hint to reuse its token."""
 
-_COUNTS: Final = {
+_COUNT_COLUMNS: Final = {
     "Requests": "requests",
     "Denied": "denied",
     "Logins": "logins",
@@ -47,10 +47,10 @@ def _report_callers(context: Context) -> int:
         f"{len(callers):,} of {format_count(data['total_callers'], 'caller')}{format_period(data)}:\n"
     )
     rows = [
-        [caller["id"], format_owner_name(caller), *(f"{caller[name]:,}" for name in _COUNTS.values())]
+        [caller["id"], format_owner_name(caller), *(f"{caller[name]:,}" for name in _COUNT_COLUMNS.values())]
         for caller in callers
     ]
-    context.streams.print_table(("ID", "Caller", *_COUNTS), rows)
+    context.streams.print_table(("ID", "Caller", *_COUNT_COLUMNS), rows)
     for caller in callers:
         if caller["logins"] >= FREQUENT_LOGINS_MIN and caller["requests"] <= 2 * caller["logins"]:
             hint = "logs in for almost every request. It should reuse its token, or use batch tokens."
@@ -107,9 +107,13 @@ def _report_stale(context: Context) -> int:
     if context.format != "table":
         print_value(context, data)
     elif data["results"]:
-        unread = f"none since {data['counting_began'][:10]}" if data["counting_began"] else "unknown"
+        never_read_text = f"none since {data['counting_began'][:10]}" if data["counting_began"] else "unknown"
         rows = [
-            [escape_controls(secret["path"]), format_time(secret["updated_time"], ""), secret["last_read"] or unread]
+            [
+                escape_controls(secret["path"]),
+                format_time(secret["updated_time"], ""),
+                secret["last_read"] or never_read_text,
+            ]
             for secret in data["results"]
         ]
         context.streams.print_table(("Path", "Updated", "Last Read"), rows)
@@ -121,13 +125,16 @@ def _report_stale(context: Context) -> int:
 
 
 def _fetch_stale_secrets(context: Context) -> dict[str, Any]:
-    """Follow the cursors until `-limit` results (0: all) have arrived."""
+    """Fetch pages until `-limit` results (0: all) have arrived."""
     limit, results, cursor = context.flags.get_int("limit"), list[dict[str, Any]](), ""
     query = {"days": str(context.flags.get_int("days")), "path": "".join(context.arguments)}
     with ProgressLine(context.streams.stderr) as progress:
         while True:
             progress.show_count("Scanning secrets", len(results), "stale")
-            page = {"after": cursor, "limit": str(min(PAGE_RESULTS, limit - len(results)) if limit else PAGE_RESULTS)}
+            page = {
+                "after": cursor,
+                "limit": str(min(PAGE_RESULTS_MAX, limit - len(results)) if limit else PAGE_RESULTS_MAX),
+            }
             response = context.call("Error listing stale secrets", "GET", "sys/usage/stale", query=query | page)
             if not cursor:
                 progress.clear()

@@ -39,7 +39,7 @@ def fetch_report(context: Context, error_prefix: str, method: str, path: str, fi
 
 
 def print_report_warnings(context: Context, response: Response) -> None:
-    """Print a report's warnings. The start of the counters is only a note, because it appears for up to 30 days."""
+    """Print a report's warnings. "Counting began" is printed as a note, because it appears for up to 30 days."""
     warnings: list[str] = response.json().get("warnings") or []
     notes = [warning for warning in warnings if warning.startswith("Counting began")]
     for note in notes:
@@ -48,7 +48,7 @@ def print_report_warnings(context: Context, response: Response) -> None:
 
 
 def format_owner_name(owner: dict[str, Any]) -> str:
-    """Name a caller or lease owner. Several entities can share a role, so the entity is added to one."""
+    """Format the name of a caller or lease owner. A role is followed by the entity, because entities share roles."""
     entity = f" ({owner['entity_name']})" if owner["role"] and owner["entity_name"] else ""
     return escape_controls(owner["name"] + entity)
 
@@ -63,13 +63,13 @@ def format_period(data: dict[str, Any]) -> str:
     return f" since {format_time(data['from'])}" if data["from"] else ""
 
 
-def report_omitted(context: Context, hidden: int, unlisted: int) -> None:
-    """Report how many requests are not listed. `unlisted` includes the hidden ones."""
-    if hidden:
+def report_omitted(context: Context, hidden_count: int, unlisted_count: int) -> None:
+    """Report how many requests are not listed. `unlisted_count` includes `hidden_count`."""
+    if hidden_count:
         context.streams.print_stderr(
-            f"Not evaluated: {format_count(hidden, 'request')} to paths that this token may not see."
+            f"Not evaluated: {format_count(hidden_count, 'request')} to paths that this token may not see."
         )
-    if unlisted > hidden:
+    if unlisted_count > hidden_count:
         context.streams.print_stderr(
-            f"Not listed: {format_count(unlisted - hidden, 'more request')}. Raise -limit to see more."
+            f"Not listed: {format_count(unlisted_count - hidden_count, 'more request')}. Raise -limit to see more."
         )

@@ -26,10 +26,10 @@ from strongroom_node.cli.output import format_json, print_value
 from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.streams import read_file
 
-FAILED: Final = 1
-PENDING: Final = 2
+EXIT_FAILED: Final = 1
+EXIT_PENDING: Final = 2
 
-_SOURCE: Final = "Source Options"
+_SOURCE_SECTION: Final = "Source Options"
 _STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 
 HELP: Final = """Copies mounts, policies, auth methods, roles, users, identities, exportable
@@ -60,16 +60,16 @@ The exit code is:
 def _run_import(context: Context) -> int:
     _check_flags(context)
     try:
-        report = asyncio.run(_import(context))
+        report = asyncio.run(_connect_and_import(context))
         text = format_report(report) if context.format == "table" else format_json(report)
         write_atomically(context.flags.get_string("report"), f"{text}\n".encode(errors="backslashreplace"), 0o600)
     except (ImportFailed, ClientError, OSError) as error:
-        raise CommandFailed(f"Error importing: {error}", FAILED) from error
+        raise CommandFailed(f"Error importing: {error}", EXIT_FAILED) from error
     if context.format == "table":
         context.streams.print_line(f"{format_summary(report)}\n\n{_format_verdict(context, report)}")
     else:
         print_value(context, report)
-    return FAILED if report["problems"] else PENDING if report["pending"] else OK
+    return EXIT_FAILED if report["problems"] else EXIT_PENDING if report["pending"] else OK
 
 
 def _check_flags(context: Context) -> None:
@@ -120,7 +120,7 @@ def _build_source_settings(context: Context, target: Settings) -> Settings:
     )
 
 
-async def _import(context: Context) -> Body:
+async def _connect_and_import(context: Context) -> Body:
     settings = build_client_settings(context.flags, context.environment)
     async with AsyncExitStack() as stack:
         source = ReadOnlyServer("source", _build_source_settings(context, settings), _read_source_token(context))
@@ -136,14 +136,14 @@ async def _import(context: Context) -> Body:
         job.state.open_for_writing()
         stack.callback(job.state.close)
         if context.flags.get_bool("follow"):
-            await _follow(context, job, source, progress)
+            await _follow_source(context, job, source, progress)
         progress.start_step(1, 2)
         await job.copy(progress)
         progress.start_step(2, 2)
         return await job.report(Mode.COMPARE, progress)
 
 
-async def _follow(context: Context, job: ImportJob, source: ReadOnlyServer, progress: ProgressLine) -> None:
+async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServer, progress: ProgressLine) -> None:
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
 
     def log(message: str) -> None:
@@ -188,18 +188,23 @@ IMPORT: Final = Command(
         Flag("report", "The file for the full report.", default="import.report"),
         Flag("state", "The file that records what was copied. Keep it until the cutover.", default="import.state"),
         Flag("yes", "Import instead of only printing the plan.", kind="bool"),
-        Flag("from", "The source's address. Redirects are not followed.", section=_SOURCE),
-        Flag("from-ca-cert", "A PEM file with the CA certificate that signed the source's.", section=_SOURCE),
-        Flag("from-ca-path", "A directory of PEM files with CA certificates for the source.", section=_SOURCE),
-        Flag("from-client-cert", "A PEM file with a client certificate for the source.", section=_SOURCE),
-        Flag("from-client-key", "A PEM file with that certificate's private key.", section=_SOURCE),
-        Flag("from-namespace", "The source's namespace to import.", section=_SOURCE),
-        Flag("from-tls-server-name", "The name to expect in the source's certificate.", section=_SOURCE),
-        Flag("from-tls-skip-verify", "Do not check the source's certificate. Unsafe.", kind="bool", section=_SOURCE),
+        Flag("from", "The source's address. Redirects are not followed.", section=_SOURCE_SECTION),
+        Flag("from-ca-cert", "A PEM file with the CA certificate that signed the source's.", section=_SOURCE_SECTION),
+        Flag("from-ca-path", "A directory of PEM files with CA certificates for the source.", section=_SOURCE_SECTION),
+        Flag("from-client-cert", "A PEM file with a client certificate for the source.", section=_SOURCE_SECTION),
+        Flag("from-client-key", "A PEM file with that certificate's private key.", section=_SOURCE_SECTION),
+        Flag("from-namespace", "The source's namespace to import.", section=_SOURCE_SECTION),
+        Flag("from-tls-server-name", "The name to expect in the source's certificate.", section=_SOURCE_SECTION),
+        Flag(
+            "from-tls-skip-verify",
+            "Do not check the source's certificate. Unsafe.",
+            kind="bool",
+            section=_SOURCE_SECTION,
+        ),
         Flag(
             "from-token-file",
             'A file with the source\'s token, or "-" for standard input. -follow reads it before each round.',
-            section=_SOURCE,
+            section=_SOURCE_SECTION,
         ),
     ),
 )

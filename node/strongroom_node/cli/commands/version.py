@@ -11,7 +11,7 @@ from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.version import format_version_line
 
-NOTE: Final = """
+VERSION_HISTORY_NOTE: Final = """
 Note:
 Use of this command requires a server running Vault 1.10.0 or greater.
 Version tracking was added in 1.9.0. Earlier versions have not been tracked.
@@ -38,7 +38,7 @@ def _print_version_history(context: Context) -> int:
         version_info = info.get(key)
         details = version_info if isinstance(version_info, dict) else {}
         rows.append([str(key), str(details.get("timestamp_installed") or ""), str(details.get("build_date") or "")])
-    context.streams.print_stderr(NOTE)
+    context.streams.print_stderr(VERSION_HISTORY_NOTE)
     context.streams.print_line(align_columns(rows, "  "))
     return OK
 

@@ -13,16 +13,16 @@ from typing import Final, NamedTuple
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.sync_client import SyncClient
 
-INTERVAL_SECONDS: Final = 0.05
+REQUEST_INTERVAL_SECONDS: Final = 0.05
 """One read and one write start in each interval, whether or not earlier ones have returned.
 
 Clients that waited for each response would all end up stuck on the silent node, and would measure their own timeout.
 """
 
-TIMEOUT_SECONDS: Final = 10.0
+REQUEST_TIMEOUT_SECONDS: Final = 10.0
 """Twice as long as a node holds a request while it waits for a leader."""
 
-THREADS_MAX: Final = 2 * round(TIMEOUT_SECONDS / INTERVAL_SECONDS)
+THREADS_MAX: Final = 2 * round(REQUEST_TIMEOUT_SECONDS / REQUEST_INTERVAL_SECONDS)
 VERIFY_THREADS: Final = 8
 VERIFY_SECONDS_MAX: Final = 30.0
 """Half of the time for which the server keeps the temporary mount after a drill."""
@@ -110,7 +110,7 @@ class LoadGenerator:
             pool.submit(self._write, client, f"key-{number}")
             if self.acknowledged:
                 pool.submit(self._read, client)
-            if stop_event.wait(INTERVAL_SECONDS):
+            if stop_event.wait(REQUEST_INTERVAL_SECONDS):
                 return
 
     def _write(self, client: SyncClient, key: str) -> None:
@@ -142,7 +142,7 @@ class LoadGenerator:
             except ClientError as error:
                 if isinstance(error, APIError) and error.status in {403, 404}:
                     break
-                time.sleep(INTERVAL_SECONDS)
+                time.sleep(REQUEST_INTERVAL_SECONDS)
         return None
 
 

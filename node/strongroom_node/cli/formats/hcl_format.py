@@ -49,8 +49,8 @@ def _format_json(value: Value, indent: str = "") -> list[str]:
         return [opening + closing]
     lines = [opening]
     for index, (key, item) in enumerate(pairs):
-        first, *rest = _format_json(item, inner_indent)
-        lines += [f"{inner_indent}{key}{first}", *rest]
+        first_line, *other_lines = _format_json(item, inner_indent)
+        lines += [f"{inner_indent}{key}{first_line}", *other_lines]
         lines[-1] += "," if index < len(pairs) - 1 else ""
     return [*lines, indent + closing]
 
@@ -105,8 +105,8 @@ class _Lines:
         self._flush_attributes()
         if self._needs_gap:
             self.add_blank_line()
-        first, *rest = text.split("\n")
-        self._lines += [f"{self._indent}{first.strip()}", *(line.rstrip() for line in rest)]
+        first_line, *other_lines = text.split("\n")
+        self._lines += [f"{self._indent}{first_line.strip()}", *(line.rstrip() for line in other_lines)]
         self._follows_comment = True
 
     def add_block(self, lines: list[str]) -> None:
@@ -176,9 +176,9 @@ class _Printer:
             keys.append(text)
         key = " ".join(keys)
         if text == "{":
-            first, *rest = self._format_block(depth)
+            first_line, *other_lines = self._format_block(depth)
             self._skip_comma()
-            return [f"{'  ' * depth}{key} {first}", *rest]
+            return [f"{'  ' * depth}{key} {first_line}", *other_lines]
         value = self._format_value(self._next_token(), depth)
         self._skip_comma()
         comment = "" if value[0].startswith("<<") else self._take_trailing_comment()
@@ -243,11 +243,11 @@ class _Printer:
 
     def _skip_comma(self) -> None:
         """Skip the optional comma between items, which may follow comments or be on another line."""
-        start, displaced = self._position, len(self._displaced)
+        start, displaced_count = self._position, len(self._displaced)
         if self._take_comma():
             return
         self._position = start
-        del self._displaced[displaced:]
+        del self._displaced[displaced_count:]
 
     def _take_comma(self) -> bool:
         while self._peek_token().kind in {"newline", "comment"}:

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Sequence
 
 from strongroom_node.cli.formats.go_format import wrap_text
 
-GAP = "    "
-EMPTY = "n/a"
-LAST_WIDTH_MIN = 16
+COLUMN_GAP = "    "
+EMPTY_CELL = "n/a"
+LAST_COLUMN_WIDTH_MIN = 16
 """Minimum width of a wrapped last column; most words fit in it."""
 
-BLANK = "\x00"
+BLANK_CELL = "\x00"
 """Placeholder for a cell that must stay blank instead of showing `n/a`; replaced after layout."""
 
 
@@ -18,9 +18,9 @@ def escape_controls(text: str) -> str:
     return text if text.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
-def align_columns(rows: Sequence[Sequence[str]], gap: str = GAP) -> str:
+def align_columns(rows: Sequence[Sequence[str]], gap: str = COLUMN_GAP) -> str:
     """Align rows in columns. An empty cell shows `n/a`, and the last column is not padded."""
-    cells = [[cell.strip() or EMPTY for cell in row] for row in rows]
+    cells = [[cell.strip() or EMPTY_CELL for cell in row] for row in rows]
     widths: list[int] = []
     for row in cells:
         for index, cell in enumerate(row):
@@ -50,14 +50,14 @@ def fit_table(header: Sequence[str], rows: Sequence[Sequence[str]], width: int) 
     leading_widths = [
         max(len(cell) for cell in column) for column in zip(*(row[:-1] for row in (header, *rows)), strict=True)
     ]
-    last_width = max(width - sum(leading_widths) - len(GAP) * len(leading_widths), 1)
+    last_width = max(width - sum(leading_widths) - len(COLUMN_GAP) * len(leading_widths), 1)
     lines: list[Sequence[str]] = []
-    for *leading_cells, last in rows:
-        first, *rest = wrap_text(last, 0, last_width).split("\n")
-        lines += [[*leading_cells, first], *([*[BLANK] * len(leading_cells), line] for line in rest)]
-    wrapped = format_table(header, lines).replace(BLANK, " ")
-    if last_width >= LAST_WIDTH_MIN and _measure_width(wrapped) <= width:
-        return wrapped
+    for *leading_cells, last_cell in rows:
+        first_line, *other_lines = wrap_text(last_cell, 0, last_width).split("\n")
+        lines += [[*leading_cells, first_line], *([*[BLANK_CELL] * len(leading_cells), line] for line in other_lines)]
+    wrapped_table = format_table(header, lines).replace(BLANK_CELL, " ")
+    if last_width >= LAST_COLUMN_WIDTH_MIN and _measure_width(wrapped_table) <= width:
+        return wrapped_table
     return "\n\n".join(align_columns(list(zip(header, row, strict=True))) for row in rows)
 
 
@@ -79,4 +79,4 @@ def format_banner(title: str, width: int) -> str:
 
 def format_map_banner(title: str, names: Iterable[str]) -> str:
     """Return a banner as wide as a key-value table with these keys and values no longer than their header."""
-    return format_banner(title, max((len(name) for name in names), default=0) + len(GAP) + len("Value"))
+    return format_banner(title, max((len(name) for name in names), default=0) + len(COLUMN_GAP) + len("Value"))

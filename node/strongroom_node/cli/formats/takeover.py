@@ -17,22 +17,24 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
     """Yield a summary, and then the changed and the omitted paths by reason."""
     source = report["source"]
     due = report["due"]
-    newest = source["newest_record"]
+    newest_record_time = source["newest_record"]
     product = f"{source['product']} {source['version']}".rstrip()
     index = f", Raft index {source['raft_index']:,}" if source["raft_index"] else ""
     yield from _format_row("Source", f"{product}, cluster {source['cluster_name'] or 'without a name'}{index}")
-    yield from _format_row("As of", f"{newest} (its newest record)" if newest else "unknown")
+    yield from _format_row("As of", f"{newest_record_time} (its newest record)" if newest_record_time else "unknown")
     yield from _format_row("Records", _join_counts(report["records"]))
     yield from _format_row("Carried", _join_counts(report["items"]))
-    expired = ", ".join(f"{_format_count(count, 'leases')} in {path}" for path, count in due["expired_leases"].items())
-    yield from _format_row("Expired", f"{expired}; revoked at activation" if expired else "no leases")
+    expired_leases = ", ".join(
+        f"{_format_count(count, 'leases')} in {path}" for path, count in due["expired_leases"].items()
+    )
+    yield from _format_row("Expired", f"{expired_leases}; revoked at activation" if expired_leases else "no leases")
     yield from _format_row("Rotation", due["next_rotation"] or "none scheduled")
     yield from _describe_section("Carried, but changed", report["changed"])
     yield from _describe_section("Omitted", report["omitted"])
 
 
 def describe_plan(result: Any, duration: str) -> Iterator[str]:
-    """Yield what the takeover of a `TakeoverResult` needs, and how to start it."""
+    """Yield the disk space and consents that a planned takeover needs. `result` is a `TakeoverResult`."""
     yield ""
     yield f"This plan took {duration} and wrote nothing. The takeover takes about as long, plus the writing. It needs:"
     for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):
@@ -47,17 +49,17 @@ def describe_plan(result: Any, duration: str) -> Iterator[str]:
 
 
 def describe_success(result: Any, duration: str) -> Iterator[str]:
-    """Yield the steps that follow the takeover of a `TakeoverResult`."""
+    """Yield the operator's next steps after a takeover. `result` is a `TakeoverResult`."""
     keys = f"{result.shares.threshold} of the old {'unseal' if result.source_seal == 'shamir' else 'recovery'} keys"
     if result.target_seal == "shamir":
-        unseal = f"Unseal it with {keys}."
+        unseal_instruction = f"Unseal it with {keys}."
     elif result.shares.threshold:
-        unseal = f"Its {result.target_seal} seal unseals it. Recovery needs {keys}."
+        unseal_instruction = f"Its {result.target_seal} seal unseals it. Recovery needs {keys}."
     else:
-        unseal = f"Its {result.target_seal} seal unseals it. It has no recovery keys."
+        unseal_instruction = f"Its {result.target_seal} seal unseals it. It has no recovery keys."
     yield ""
     yield f"Success! The storage was written in {duration}. Next:"
-    yield f"  1. Start the server. {unseal}"
+    yield f"  1. Start the server. {unseal_instruction}"
     yield "  2. Join the other nodes, and test with real clients. On hold, the cluster changes no external system."
     yield "  3. Unless this is a rehearsal, stop the old cluster for good, and run:"
     yield "     strongroom write -f sys/takeover/activate"
@@ -77,9 +79,9 @@ def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str
 
 
 def _format_row(label: str, text: str) -> list[str]:
-    first = f"{label}:".ljust(_LABEL_COLUMNS)
+    padded_label = f"{label}:".ljust(_LABEL_COLUMNS)
     indent = " " * _LABEL_COLUMNS
-    lines = wrap(text, _LINE_COLUMNS, initial_indent=first, subsequent_indent=indent, break_on_hyphens=False)
+    lines = wrap(text, _LINE_COLUMNS, initial_indent=padded_label, subsequent_indent=indent, break_on_hyphens=False)
     return [line.replace(_NO_BREAK, " ") for line in lines]
 
 

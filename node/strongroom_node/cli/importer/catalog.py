@@ -1,4 +1,4 @@
-"""What each type of mount holds: the settings to copy, and what the API does not return."""
+"""The settings to copy for each mount type, and the data that the source's API does not return."""
 
 from typing import Final, NamedTuple
 
@@ -22,78 +22,91 @@ class SettingSpec(NamedTuple):
     absent_error: str = ""
 
 
-def _config(path: str, secret: str = "", secret_if: str = "", *, is_manual: bool = False) -> SettingSpec:
+def _declare_config(path: str, secret: str = "", secret_if: str = "", *, is_manual: bool = False) -> SettingSpec:
     return SettingSpec(path, "configurations", secret, secret_if, is_manual)
 
 
 _ROLE: Final = SettingSpec("role/")
 _ROLES: Final = SettingSpec("roles/")
-_KUBERNETES_CONFIG: Final = _config("config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True)._replace(
-    absent_means=(("token_reviewer_jwt_set", True),)  # older servers do not say whether they have one
+_KUBERNETES_CONFIG: Final = _declare_config(
+    "config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True
+)._replace(
+    absent_means=(("token_reviewer_jwt_set", True),)  # older servers omit this field
 )
-_CONSUL_CONFIG: Final = _config("config/access", "token", is_manual=True)._replace(
+_CONSUL_CONFIG: Final = _declare_config("config/access", "token", is_manual=True)._replace(
     absent_error="haven't been configured"
 )
 
 AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "approle": (SettingSpec("role/", secret="secret IDs", secret_if="bind_secret_id"),),
     "aws": (
-        _config("config/client", "secret_key", "access_key", is_manual=True),
-        _config("config/identity"),
-        _config("config/sts/"),
+        _declare_config("config/client", "secret_key", "access_key", is_manual=True),
+        _declare_config("config/identity"),
+        _declare_config("config/sts/"),
         SettingSpec("config/certificate/", "configurations", list_path="config/certificates/"),
-        _config("config/tidy/identity-accesslist"),
-        _config("config/tidy/roletag-denylist"),
+        _declare_config("config/tidy/identity-accesslist"),
+        _declare_config("config/tidy/roletag-denylist"),
         _ROLE,
     ),
-    "azure": (_config("config", "client_secret", "client_id", is_manual=True), _ROLE),
-    "cert": (_config("config"), SettingSpec("certs/")),
-    "gcp": (_config("config", "credentials", "client_email", is_manual=True), SettingSpec("role/", list_path="roles/")),
-    "github": (_config("config"), SettingSpec("map/teams/"), SettingSpec("map/users/", "users")),
-    "jwt": (_config("config", "oidc_client_secret", "oidc_client_id", is_manual=True), _ROLE),
+    "azure": (_declare_config("config", "client_secret", "client_id", is_manual=True), _ROLE),
+    "cert": (_declare_config("config"), SettingSpec("certs/")),
+    "gcp": (
+        _declare_config("config", "credentials", "client_email", is_manual=True),
+        SettingSpec("role/", list_path="roles/"),
+    ),
+    "github": (_declare_config("config"), SettingSpec("map/teams/"), SettingSpec("map/users/", "users")),
+    "jwt": (_declare_config("config", "oidc_client_secret", "oidc_client_id", is_manual=True), _ROLE),
     "kubernetes": (_KUBERNETES_CONFIG, _ROLE),
-    "ldap": (_config("config", "bindpass", "binddn"), SettingSpec("groups/"), SettingSpec("users/", "users")),
-    "okta": (_config("config", "api_token", is_manual=True), SettingSpec("groups/"), SettingSpec("users/", "users")),
-    "radius": (_config("config", "secret", is_manual=True), SettingSpec("users/", "users")),
+    "ldap": (_declare_config("config", "bindpass", "binddn"), SettingSpec("groups/"), SettingSpec("users/", "users")),
+    "okta": (
+        _declare_config("config", "api_token", is_manual=True),
+        SettingSpec("groups/"),
+        SettingSpec("users/", "users"),
+    ),
+    "radius": (_declare_config("config", "secret", is_manual=True), SettingSpec("users/", "users")),
     "token": (SettingSpec("roles/", absent_means=(("token_num_uses", 0), ("token_bound_cidrs", ()))),),
     "userpass": (SettingSpec("users/", "users", "the user's password"),),
 }
 
 ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
-    "aws": (_config("config/root", "secret_key", "access_key", is_manual=True), _config("config/lease"), _ROLES),
-    "azure": (_config("config", "client_secret", "client_id", is_manual=True), _ROLES),
+    "aws": (
+        _declare_config("config/root", "secret_key", "access_key", is_manual=True),
+        _declare_config("config/lease"),
+        _ROLES,
+    ),
+    "azure": (_declare_config("config", "client_secret", "client_id", is_manual=True), _ROLES),
     "consul": (_CONSUL_CONFIG, _ROLES),
-    "database": (_config("config/", "password"), _ROLES),
-    "gcp": (_config("config", "credentials", is_manual=True),),
-    "kubernetes": (_config("config", "service_account_jwt", is_manual=True), _ROLES),
+    "database": (_declare_config("config/", "password"), _ROLES),
+    "gcp": (_declare_config("config", "credentials", is_manual=True),),
+    "kubernetes": (_declare_config("config", "service_account_jwt", is_manual=True), _ROLES),
     "kv-v1": (),
-    "kv-v2": (_config("config"),),
-    "ldap": (_config("config", "bindpass", is_manual=True), _ROLE),
-    "nomad": (_config("config/access", "token", is_manual=True), _config("config/lease"), _ROLE),
-    "pki": (_config("config/urls"), _config("config/cluster"), _config("config/crl"), _ROLES),
-    "rabbitmq": (_config("config/lease"), _ROLES),
-    "ssh": (_ROLES, _config("config/zeroaddress")),
+    "kv-v2": (_declare_config("config"),),
+    "ldap": (_declare_config("config", "bindpass", is_manual=True), _ROLE),
+    "nomad": (_declare_config("config/access", "token", is_manual=True), _declare_config("config/lease"), _ROLE),
+    "pki": (_declare_config("config/urls"), _declare_config("config/cluster"), _declare_config("config/crl"), _ROLES),
+    "rabbitmq": (_declare_config("config/lease"), _ROLES),
+    "ssh": (_ROLES, _declare_config("config/zeroaddress")),
     "totp": (),
-    "transit": (_config("config/keys"),),
+    "transit": (_declare_config("config/keys"),),
 }
 
-_STATIC_ROLE: Final = "static role: creating it rotates the credential, so create it at the cutover"
-_CEL_ROLE: Final = "CEL role: not supported, so replace it with an ordinary role"
-_GCP_ACCOUNT: Final = "GCP account: writing it calls GCP, so write it again once the mount has credentials"
+_STATIC_ROLE_REASON: Final = "static role: creating it rotates the credential, so create it at the cutover"
+_CEL_ROLE_REASON: Final = "CEL role: not supported, so replace it with an ordinary role"
+_GCP_ACCOUNT_REASON: Final = "GCP account: writing it calls GCP, so write it again once the mount has credentials"
 
 AUTH_OMISSIONS: Final[dict[str, dict[str, str]]] = {
     "aws": {"roletag-denylist/": "denied role tag: the key that signs tags is not returned, so issue new tags"},
     "cert": {"crls/": "CRL: the source returns only its serial numbers, so upload it again"},
-    "jwt": {"cel/role/": _CEL_ROLE},
+    "jwt": {"cel/role/": _CEL_ROLE_REASON},
 }
 ENGINE_OMISSIONS: Final[dict[str, dict[str, str]]] = {
-    "aws": {"static-roles/": _STATIC_ROLE},
-    "database": {"static-roles/": _STATIC_ROLE},
-    "gcp": dict.fromkeys(("rolesets/", "static-accounts/", "impersonated-accounts/"), _GCP_ACCOUNT),
-    "ldap": {"static-role/": _STATIC_ROLE, "library/": "library set: create it at the cutover"},
+    "aws": {"static-roles/": _STATIC_ROLE_REASON},
+    "database": {"static-roles/": _STATIC_ROLE_REASON},
+    "gcp": dict.fromkeys(("rolesets/", "static-accounts/", "impersonated-accounts/"), _GCP_ACCOUNT_REASON),
+    "ldap": {"static-role/": _STATIC_ROLE_REASON, "library/": "library set: create it at the cutover"},
     "pki": {
         "issuers/": "issuer, its key, certificates, and ACME and tidy settings: import the CA, or sign a new one",
-        "cel/roles/": _CEL_ROLE,
+        "cel/roles/": _CEL_ROLE_REASON,
     },
     "rabbitmq": {"config/connection": "the source does not return the connection: write it again"},
     "ssh": {
@@ -104,7 +117,7 @@ ENGINE_OMISSIONS: Final[dict[str, dict[str, str]]] = {
 }
 """What cannot be copied, by type and path. A path with a trailing slash is listed, and each name is reported."""
 
-_MFA: Final = "login MFA: set it up again; until then, logins on the target need no second factor"
+_LOGIN_MFA_REASON: Final = "login MFA: set it up again; until then, logins on the target need no second factor"
 SYSTEM_OMISSIONS: Final = {
     "auth/token/": "tokens and their cubbyholes: clients must log in again",
     "sys/leases": "leases: keep the source running until they have expired",
@@ -118,8 +131,8 @@ SYSTEM_LISTINGS: Final = {
     "sys/policies/egp/": "Sentinel policy: not supported",
     "sys/policies/rgp/": "Sentinel policy: not supported",
     "sys/mfa/method/": "step-up MFA method: create it below identity/mfa/method/, with its name as method_name",
-    "identity/mfa/login-enforcement/": _MFA,
+    "identity/mfa/login-enforcement/": _LOGIN_MFA_REASON,
     "identity/oidc/role/": "identity token role: its signing key is not returned, so create both again",
     "identity/oidc/client/": "OIDC client: its secret and signing key cannot be set, so create it again",
 }
-"""Directories that not every source has."""
+"""Paths to list, whose entries cannot be imported. Not every source has them."""

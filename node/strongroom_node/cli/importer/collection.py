@@ -8,7 +8,7 @@ from strongroom_client.response import Body
 from strongroom_node.cli.importer.servers import ReadOnlyServer, TargetServer
 
 RecordIntent = Callable[[Body], None]
-"""Records what the target will hold after the next write, as `Collection.project` will return it."""
+"""Records the item's expected state on the target after the next write, in the form of `Collection.project`."""
 
 
 class NotImportable(Exception):
@@ -17,9 +17,9 @@ class NotImportable(Exception):
 
 @dataclass
 class Migration:
-    """What all collections of one round share.
+    """The state that all collections of one round share.
 
-    `support` is the target's response to `sys/import`. `accessors` maps those of the source's auth methods to the
+    `support` is the target's response to `sys/import`. `accessors` maps the source's mount accessors to the
     target's. `omissions` collects pairs of a path and what cannot be imported there. `copied_digests` outlives the
     round: it has the SHA-256 of each KV v2 version that this process has copied, by path, number and creation time.
     """
@@ -76,7 +76,7 @@ class Collection:
         return await server.read(self.prefix + name)
 
     async def project(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
-        """Return what the target should hold and what it holds, in a form that is equal if nothing is to be done."""
+        """Return the item's desired and actual state on the target. They are equal if no write is needed."""
         return source, target
 
     def check_importable(self, _name: str, _source: Body, _target: Body | None) -> None:

@@ -1,4 +1,4 @@
-"""The three-way comparison of one item: the source, the target, and both as the import last saw them."""
+"""The three-way comparison of one item: the source, the target, and the baseline from the last import."""
 
 from enum import StrEnum
 from typing import Final, NamedTuple
@@ -19,10 +19,10 @@ class Status(StrEnum):
 
 
 UNCLAIMED: Final = "?"
-"""A baseline's placeholder that equals no fingerprint."""
+"""A placeholder in a baseline that matches no fingerprint, so that this side always counts as changed."""
 
-CHANGES: Final = (Status.CREATE, Status.UPDATE, Status.DELETE)
-PROBLEMS: Final = (Status.CONFLICT, Status.FAILED, Status.DIFFERENT)
+CHANGE_STATUSES: Final = (Status.CREATE, Status.UPDATE, Status.DELETE)
+PROBLEM_STATUSES: Final = (Status.CONFLICT, Status.FAILED, Status.DIFFERENT)
 
 
 class Baseline(NamedTuple):
@@ -46,7 +46,7 @@ class Observation(NamedTuple):
 
 
 def decide(baseline: Baseline, current: Observation) -> Status:
-    """Choose what to do with an item. The target is changed only if it is as the import left it."""
+    """Choose what to do with an item. The target is written only if it is unchanged since the last import."""
     if current.desired == current.actual:
         return Status.EQUAL
     if current.target != baseline.target and current.actual not in baseline.pending:

@@ -25,7 +25,7 @@ class IdentityRecords(_IdentityCollection):
         self._record_type = record_type
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
-        """Read what an operator sets. An alias's `metadata` is left out, because every login rewrites it."""
+        """Read the configurable fields. An alias's `metadata` is left out, because every login rewrites it."""
         record = await server.read(self._build_path(server, name))
         if record is None or _strip_namespace(record["id"]) != _strip_namespace(name):
             return None  # the ID of a merged entity resolves to another

@@ -1,4 +1,4 @@
-"""A whole import: the checks before it, its rounds, and the final comparison."""
+"""An import job: its preflight checks, its rounds, and the final comparison."""
 
 import asyncio
 from collections import Counter
@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Migration
-from strongroom_node.cli.importer.decision import CHANGES, PROBLEMS, Status
+from strongroom_node.cli.importer.decision import CHANGE_STATUSES, PROBLEM_STATUSES, Status
 from strongroom_node.cli.importer.report import build_report
 from strongroom_node.cli.importer.rounds import Mode, Outcome, Round
 from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadOnlyServer, TargetServer
@@ -63,7 +63,7 @@ class ImportJob:
         """Compare both servers without writing. An item that is pending because its write failed keeps that error."""
         migration, import_round = await self._run(mode, progress)
         outcomes = {
-            path: self._failures.get(path, outcome) if outcome.status in CHANGES else outcome
+            path: self._failures.get(path, outcome) if outcome.status in CHANGE_STATUSES else outcome
             for path, outcome in import_round.outcomes.items()
         }
         return build_report(import_round.totals, outcomes, migration.omissions, self._target.warnings, self._changes)
@@ -71,10 +71,10 @@ class ImportJob:
     async def copy(self, progress: ProgressLine) -> tuple[int, int]:
         """Run one round of copying, and return the numbers of changes and of problems."""
         outcomes = (await self._run(Mode.COPY, progress))[1].outcomes
-        changes = [(outcome.kind, outcome.status) for outcome in outcomes.values() if outcome.status in CHANGES]
+        changes = [(outcome.kind, outcome.status) for outcome in outcomes.values() if outcome.status in CHANGE_STATUSES]
         self._changes.update(changes)
         self._failures = {path: outcome for path, outcome in outcomes.items() if outcome.status is Status.FAILED}
-        return len(changes), sum(outcome.status in PROBLEMS for outcome in outcomes.values())
+        return len(changes), sum(outcome.status in PROBLEM_STATUSES for outcome in outcomes.values())
 
     async def follow(
         self,

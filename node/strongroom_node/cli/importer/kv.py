@@ -13,7 +13,7 @@ from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 from strongroom_node.cli.importer.state import encode_canonical
 
 REQUEST_DATA_BYTES_MAX: Final = 2 << 20
-"""Data after which a history continues in another request. With one more version, escaped, it stays below 7 MiB."""
+"""A history with more data is split across requests. With one more escaped version, a body stays below 7 MiB."""
 
 VERSIONS_MAX: Final = 10_000
 """The target's limit."""
@@ -29,16 +29,18 @@ def parse_micros(text: str | None) -> int:
 
 def parse_history(metadata: Body) -> Body:
     """Convert a metadata response to the history that `sys/import/secret` takes. A gap becomes a destroyed version."""
-    current, version_metadata = metadata["current_version"], metadata.get("versions") or {}
-    first = min(map(int, version_metadata), default=current + 1)
-    if current - first >= VERSIONS_MAX:
+    current_version, version_metadata = metadata["current_version"], metadata.get("versions") or {}
+    first_version = min(map(int, version_metadata), default=current_version + 1)
+    if current_version - first_version >= VERSIONS_MAX:
         raise ItemFailed(f"the secret has more than {VERSIONS_MAX} versions")
-    gap = {"created_time": metadata["created_time"], "destroyed": True}
-    versions = (version_metadata.get(str(number), gap) for number in range(first, current + 1))
+    missing_version = {"created_time": metadata["created_time"], "destroyed": True}
+    versions = (
+        version_metadata.get(str(number), missing_version) for number in range(first_version, current_version + 1)
+    )
     return {
         "created": parse_micros(metadata["created_time"]),
         "updated": parse_micros(metadata["updated_time"]),
-        "current": current,
+        "current": current_version,
         "oldest": metadata["oldest_version"],
         "max_versions": metadata["max_versions"],
         "cas_required": metadata["cas_required"],
@@ -62,8 +64,12 @@ def index_versions(history: Body | None) -> dict[int, Body]:
     return dict(enumerate(history["versions"], history["current"] - len(history["versions"]) + 1))
 
 
-def _has_data(stored: Body | None, version: Body) -> bool:
-    return stored is not None and not stored["destroyed"] and stored["created"] == version["created"]
+def _has_data(target_version: Body | None, version: Body) -> bool:
+    return (
+        target_version is not None
+        and not target_version["destroyed"]
+        and target_version["created"] == version["created"]
+    )
 
 
 def _is_deleted(version: Body, now: int) -> bool:
@@ -76,10 +82,10 @@ def build_desired_history(source: Body, target: Body | None, now: int) -> Body:
     The source does not return the data of a deleted version. Unless the target has it from an earlier round, the
     version is destroyed there, because it could never be undeleted.
     """
-    stored = index_versions(target)
+    target_versions = index_versions(target)
     versions = [
         {**version, "destroyed": True}
-        if _is_deleted(version, now) and not _has_data(stored.get(number), version)
+        if _is_deleted(version, now) and not _has_data(target_versions.get(number), version)
         else version
         for number, version in index_versions(source).items()
     ]
@@ -90,7 +96,7 @@ def _digest_data(response: Body | None) -> bytes:
     return hashlib.sha256(encode_canonical(response and (response["data"] or {}))).digest()
 
 
-def _get_time() -> int:
+def _get_now_micros() -> int:
     return (datetime.now(UTC) - _EPOCH) // _MICROSECOND
 
 
@@ -149,9 +155,9 @@ class VersionedSecrets(UnversionedSecrets):
         return {"history": history, "cas": hashlib.sha256(encode_canonical(response["data"])).hexdigest()}
 
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
-        """Return the histories, and report the versions whose data is out of reach."""
+        """Return the histories, and report the versions whose data the source does not return."""
         actual = None if target is None else target["history"]
-        desired = build_desired_history(source["history"], actual, _get_time())
+        desired = build_desired_history(source["history"], actual, _get_now_micros())
         versions = index_versions(source["history"])
         if lost_versions := [
             str(number) for number, version in index_versions(desired).items() if version != versions[number]
@@ -160,34 +166,37 @@ class VersionedSecrets(UnversionedSecrets):
         return desired, actual
 
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
-        """Send the history with the data that the target lacks. A large one grows over several requests."""
+        """Send the history with the data that the target lacks. A large history takes several requests."""
         actual = None if target is None else target["history"]
-        desired, stored = build_desired_history(source["history"], actual, _get_time()), index_versions(actual)
+        desired, target_versions = (
+            build_desired_history(source["history"], actual, _get_now_micros()),
+            index_versions(actual),
+        )
         cas = "" if target is None else target["cas"]
         versions: list[Body] = []
-        size = 0
+        data_bytes = 0
         for number, version in index_versions(desired).items():
-            if version["destroyed"] or _has_data(stored.get(number), version):
+            if version["destroyed"] or _has_data(target_versions.get(number), version):
                 versions.append(version)
                 continue
-            if size > REQUEST_DATA_BYTES_MAX:
-                part = {**desired, "current": number - 1, "versions": desired["versions"][: len(versions)]}
-                cas, size = await self._write_part(name, part, versions, cas, record_intent), 0
-                versions, stored = list(part["versions"]), {}
+            if data_bytes > REQUEST_DATA_BYTES_MAX:
+                partial_history = {**desired, "current": number - 1, "versions": desired["versions"][: len(versions)]}
+                cas, data_bytes = await self._write_part(name, partial_history, versions, cas, record_intent), 0
+                versions, target_versions = list(partial_history["versions"]), {}
             text = await self._read_version(name, number, version)
             versions.append({**version, "data": text})
-            size += len(text.encode(errors="replace"))
+            data_bytes += len(text.encode(errors="replace"))
         record_intent(desired)
         await self._send_history(name, {**desired, "versions": versions}, cas)
 
     async def _write_part(
-        self, name: str, part: Body, versions: list[Body], cas: str, record_intent: RecordIntent
+        self, name: str, partial_history: Body, versions: list[Body], cas: str, record_intent: RecordIntent
     ) -> str:
         """Write the first versions of a history, and return the digest for the next request."""
-        record_intent(part)
-        await self._send_history(name, {**part, "versions": versions}, cas)
+        record_intent(partial_history)
+        await self._send_history(name, {**partial_history, "versions": versions}, cas)
         target = await self.read(self.migration.target, name)
-        if target is None or target["history"] != part:
+        if target is None or target["history"] != partial_history:
             raise ItemFailed("the secret changed on the target while it was copied")
         return str(target["cas"])
 
@@ -203,12 +212,12 @@ class VersionedSecrets(UnversionedSecrets):
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
         """Return the digest of every readable version. One that was just copied is not read from the source again."""
-        digests, now = [], _get_time()
-        cached = self.migration.copied_digests if server is self.migration.source else {}
+        digests, now = [], _get_now_micros()
+        cached_digests = self.migration.copied_digests if server is self.migration.source else {}
         for number, version in index_versions(source["history"]).items():
             if version["destroyed"] or _is_deleted(version, now):
                 continue
-            digest = cached.get((self.locate(name), number, version["created"]))
+            digest = cached_digests.get((self.locate(name), number, version["created"]))
             if digest is None:
                 digest = _digest_data(await server.read(f"{self._mount}data/{name}", {"version": str(number)}))
             digests.append(digest)

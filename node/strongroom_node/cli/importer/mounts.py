@@ -9,7 +9,7 @@ from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadO
 BUILTIN_PATHS: Final = frozenset({"sys/", "identity/", "cubbyhole/", "agent-registry/"})
 TOKEN_PATH: Final = "auth/token/"
 
-_TUNING: Final[Body] = {
+_TUNING_DEFAULTS: Final[Body] = {
     "description": "",
     "default_lease_ttl": "system",
     "max_lease_ttl": "system",
@@ -22,7 +22,7 @@ _TUNING: Final[Body] = {
 }
 """The settings of a tune request, each with the value that resets it."""
 
-_LOCKOUT: Final = {
+_LOCKOUT_REQUEST_FIELDS: Final = {
     "user_lockout_threshold": "lockout_threshold",
     "user_lockout_duration": "lockout_duration",
     "user_lockout_counter_reset_duration": "lockout_counter_reset_duration",
@@ -30,7 +30,7 @@ _LOCKOUT: Final = {
 }
 """The names of the lockout settings in a response, and in a request."""
 
-_IGNORED: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
+_UNSUPPORTED_SETTINGS: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
 
 
 async def read_mount_table(server: ReadOnlyServer) -> dict[str, Body]:
@@ -43,7 +43,7 @@ async def read_mount_table(server: ReadOnlyServer) -> dict[str, Body]:
 
 
 def identify_type(entry: Body) -> str:
-    """Return a mount's type, with the version for KV and without the aliases that mean the same."""
+    """Return a mount's type, with the version for KV and with aliases such as `oidc` resolved."""
     name = str(entry["type"]).removeprefix("ns_")
     if name in {"kv", "generic"}:
         return "kv-v2" if (entry.get("options") or {}).get("version") == "2" else "kv-v1"
@@ -72,24 +72,29 @@ class Mounts(Collection):
         if entry is None:
             return None
         config = {**(entry.get("config") or {}), "description": entry.get("description")}
-        if is_source and (ignored := [field for field in _IGNORED if config.get(field)]):
-            self.omit(name, f"settings that the target does not have: {', '.join(ignored)}")
+        if is_source and (unsupported_settings := [field for field in _UNSUPPORTED_SETTINGS if config.get(field)]):
+            self.omit(name, f"settings that the target does not have: {', '.join(unsupported_settings)}")
         lockout = config.get("user_lockout_config") or {}
         return drop_empty(
-            {field: config.get(field) for field in _TUNING}
+            {field: config.get(field) for field in _TUNING_DEFAULTS}
             | {
                 "type": identify_type(entry),
                 "listing_visibility": config.get("listing_visibility") == "unauth" and "unauth",
                 "token_type": name.startswith("auth/") and name != TOKEN_PATH and config.get("token_type"),
-                "user_lockout_config": drop_empty({new: lockout.get(old) for old, new in _LOCKOUT.items()}),
+                "user_lockout_config": drop_empty(
+                    {
+                        request_field: lockout.get(response_field)
+                        for response_field, request_field in _LOCKOUT_REQUEST_FIELDS.items()
+                    }
+                ),
             }
         )
 
     def check_importable(self, name: str, source: Body, target: Body | None) -> None:
         """Reject a type that the target does not have, and a path that it uses for another type."""
         mount_type = self._source_table[name]["type"]
-        supported = self.migration.support["auth_types" if name.startswith("auth/") else "secret_types"]
-        if name != TOKEN_PATH and mount_type not in supported:
+        supported_types = self.migration.support["auth_types" if name.startswith("auth/") else "secret_types"]
+        if name != TOKEN_PATH and mount_type not in supported_types:
             raise NotImportable(f"the type {mount_type} is not supported")
         if target is not None and target["type"] != source["type"]:
             raise ItemFailed(f"this is {source['type']} on the source and {target['type']} on the target; move one")
@@ -105,10 +110,10 @@ class Mounts(Collection):
         path = f"sys/{name}" if name.startswith("auth/") else f"sys/mounts/{name}"
         if target is not None:
             if "user_lockout_config" in target:  # a tune request merges these
-                tuning["user_lockout_config"] = dict.fromkeys(_LOCKOUT.values(), 0) | source.get(
+                tuning["user_lockout_config"] = dict.fromkeys(_LOCKOUT_REQUEST_FIELDS.values(), 0) | source.get(
                     "user_lockout_config", {}
                 )
-            await server.write(path + "tune", _TUNING | tuning)
+            await server.write(path + "tune", _TUNING_DEFAULTS | tuning)
         else:
             body = {field: entry.get(field) for field in ("type", "description", "options", "local", "seal_wrap")}
             body["config"] = {**tuning, "force_no_cache": (entry.get("config") or {}).get("force_no_cache", False)}

@@ -8,7 +8,7 @@ from strongroom_node import hcl
 from strongroom_node.cli.importer.collection import Collection, NotImportable, RecordIntent
 from strongroom_node.cli.importer.servers import ReadOnlyServer
 
-_IMMUTABLE: Final = frozenset({"root", "response-wrapping", "control-group"})
+_IMMUTABLE_POLICIES: Final = frozenset({"root", "response-wrapping", "control-group"})
 _TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+")
 _CONDITION_KEYS: Final = ("control_group", "mfa_methods")
 _MFA_METHODS_OMITTED: Final = (
@@ -22,7 +22,7 @@ def _list_condition_keys(text: str) -> list[str]:
     try:
         items = [item for block in hcl.blocks(hcl.parse(text), "path") for item in block.body.items]
     except hcl.HCLError:
-        return []  # the target rejects the policy, and says why
+        return []  # the target rejects the policy and reports the syntax error
     names = {item.name for item in items if not hcl.is_empty(item.value)}
     return [key for key in _CONDITION_KEYS if key in names]
 
@@ -45,7 +45,7 @@ class ACLPolicies(PasswordPolicies):
 
     async def list_names(self) -> list[str]:
         """Return the names of the policies that can be written."""
-        return [name for name in await super().list_names() if name not in _IMMUTABLE]
+        return [name for name in await super().list_names() if name not in _IMMUTABLE_POLICIES]
 
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the accessors in the source's templates."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from strongroom_client.response import Body
-from strongroom_node.cli.importer.decision import CHANGES, PROBLEMS, Status
+from strongroom_node.cli.importer.decision import CHANGE_STATUSES, PROBLEM_STATUSES, Status
 from strongroom_node.cli.importer.rounds import Outcome
 
 SUMMARY_LINES_MAX: Final = 20
@@ -31,8 +31,8 @@ _SECTIONS: Final = {
 }
 
 
-def _classify(status: Status) -> str:
-    return "pending" if status in CHANGES else "problems" if status in PROBLEMS else status.value
+def _select_section(status: Status) -> str:
+    return "pending" if status in CHANGE_STATUSES else "problems" if status in PROBLEM_STATUSES else status.value
 
 
 def build_report(
@@ -47,14 +47,14 @@ def build_report(
     for kind in dict.fromkeys(
         [*totals, *(outcome.kind for outcome in outcomes.values()), *(kind for kind, _ in changes)]
     ):
-        change_counts = {f"{status.value}d": changes[kind, status] for status in CHANGES}
+        change_counts = {f"{status.value}d": changes[kind, status] for status in CHANGE_STATUSES}
         report["counts"][kind] = dict.fromkeys(_COLUMNS, 0) | {
             "total": totals[kind],
             "equal": totals[kind],
             **change_counts,
         }
     for path, outcome in sorted(outcomes.items()):
-        section, counts = _classify(outcome.status), report["counts"][outcome.kind]
+        section, counts = _select_section(outcome.status), report["counts"][outcome.kind]
         entry = {"path": path, "status": outcome.status.value, "reason": outcome.reason}
         report[section].append(entry | {"location": outcome.location} if section == "pending" else entry)
         counts[section] += 1
@@ -64,8 +64,8 @@ def build_report(
     return report
 
 
-def _escape(text: str) -> str:
-    """Escape the control characters in a name from the source, which could forge lines or drive the terminal."""
+def _escape_controls(text: str) -> str:
+    """Escape the control characters in a name from the source, which could forge lines or control the terminal."""
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
@@ -80,7 +80,7 @@ def _format_sections(report: Body, format_entries: Callable[[str, list[Body]], l
     lines = _format_counts(report)
     for section, title in _SECTIONS.items():
         if report[section]:
-            lines += ["", f"{title}:", *map(_escape, format_entries(section, report[section]))]
+            lines += ["", f"{title}:", *map(_escape_controls, format_entries(section, report[section]))]
     return "\n".join(lines)
 
 
@@ -103,7 +103,7 @@ def _summarize_entries(section: str, entries: list[Body]) -> list[str]:
     groups: dict[str, list[str]] = {}
     for entry in entries:
         groups.setdefault(_describe_group(section, entry), []).append(entry["path"])
-    # What cannot be imported is never cut off: it has few distinct reasons, and the exit code does not reflect it.
+    # Omissions are never truncated: they have few distinct reasons, and the exit code does not reflect them.
     listed_groups = sorted(groups, key=_rank_omission) if section == "omitted" else list(groups)[:SUMMARY_LINES_MAX]
     lines = []
     for text in listed_groups:

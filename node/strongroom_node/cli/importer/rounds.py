@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Collection, NotImportable
-from strongroom_node.cli.importer.decision import CHANGES, UNCLAIMED, Baseline, Observation, Status, decide
+from strongroom_node.cli.importer.decision import CHANGE_STATUSES, UNCLAIMED, Baseline, Observation, Status, decide
 from strongroom_node.cli.importer.servers import CONCURRENCY, ItemFailed
 from strongroom_node.cli.importer.state import ImportState, encode_canonical
 from strongroom_node.cli.progress import ProgressLine
@@ -24,7 +24,7 @@ class Mode(Enum):
 
 
 class Outcome(NamedTuple):
-    """What a round found for one item. In a round that copies, a change has been made; otherwise it is pending."""
+    """The result of a round for one item. In `Mode.COPY` a change has been applied; otherwise it is pending."""
 
     kind: str
     status: Status
@@ -127,10 +127,10 @@ class Round:
                 await self._visit_item(collection, name)
 
     async def _visit_items(self, collection: Collection, names: list[str], visited_count: int, total: int) -> None:
-        remaining = enumerate(names, visited_count)
+        remaining_names = enumerate(names, visited_count)
 
         async def run_worker() -> None:
-            for number, name in remaining:
+            for number, name in remaining_names:
                 self._progress.show_count(f"{self.mode.value} {collection.kind}", number, "items", total)
                 await self._visit_item(collection, name)
 
@@ -184,7 +184,7 @@ class Round:
         )
         if status is Status.DELETE and not collection.can_delete:
             return Status.TARGET_CHANGED, "deleted on the source; the import never deletes these"
-        if status not in CHANGES:
+        if status not in CHANGE_STATUSES:
             return status, _describe_status(status, item_state, is_recorded=recorded_baseline is not None)
         if self.mode is Mode.COPY:
             await self._copy(collection, name, item_state, baseline._replace(target=current.target))
@@ -209,7 +209,7 @@ class Round:
         if result.desired == result.actual:
             self._record_baseline(collection, name, result)
         else:
-            # A client may have written in between, so the import must not claim what it has just read.
+            # A client may have written in between, so the target's state must not become the baseline.
             self.state.put(collection.key, name, Baseline(result.source, UNCLAIMED))
 
     async def _read(self, collection: Collection, name: str, source: Body | None) -> _ItemState:

@@ -13,15 +13,15 @@ from strongroom_client.settings import Settings, redact_address
 CONCURRENCY: Final = 8
 """Requests in flight per server: enough to hide latency, and few enough for a source that still serves its clients."""
 
-RETRIES: Final = 6
+RETRIES_MAX: Final = 6
 """The delays add up to between 8 and 16 seconds, which outlasts a failover."""
 
-_NOT_VAULT: Final = "but not with Vault's JSON; check the proxy or load balancer"
+_NOT_VAULT_HINT: Final = "but not with Vault's JSON; check the proxy or load balancer"
 _SOURCE_HINTS: Final = {
     "for a development server: export VAULT_ADDR=": "if the source has no TLS: -from=",
     "VAULT_CACERT=FILE or -ca-cert=FILE": "-from-ca-cert=FILE",
 }
-"""The client's hints name the target's settings. Following the first would make the source the target."""
+"""Replacements for the client's hints, which name the target's settings and would misdirect the import."""
 
 
 class ImportFailed(Exception):
@@ -53,7 +53,7 @@ class ReadOnlyServer:
         self.address = redact_address(settings.address)
         self.namespace = settings.namespace.strip("/")
         # A redirect carries the token, and during a cutover it may well lead to the other server.
-        settings = settings._replace(disable_redirects=True, retries_max=RETRIES)
+        settings = settings._replace(disable_redirects=True, retries_max=RETRIES_MAX)
         self._session = Session(settings, connections_max=CONCURRENCY)
 
     async def close(self) -> None:
@@ -70,9 +70,9 @@ class ReadOnlyServer:
             health = {}
         if "sealed" not in health:
             problem = f"the {self.role} {self.address} does not respond to sys/health like a Vault server"
-            parts = urlsplit(self.address)
-            if parts.netloc and parts.path.strip("/"):
-                problem += f"; the address must have no path, as in {parts.scheme}://{parts.netloc}"
+            url = urlsplit(self.address)
+            if url.netloc and url.path.strip("/"):
+                problem += f"; the address must have no path, as in {url.scheme}://{url.netloc}"
             raise ImportFailed(problem)
         if health["sealed"]:
             raise ImportFailed(f"the {self.role} {self.address} is sealed")
@@ -85,7 +85,7 @@ class ReadOnlyServer:
             body = response.json()
         except NotFound as error:
             if error.is_raw:  # a proxy without a backend responds with 404 for every path
-                raise ItemFailed(f"{self.role}: {error}, {_NOT_VAULT}") from error
+                raise ItemFailed(f"{self.role}: {error}, {_NOT_VAULT_HINT}") from error
             # Any other message means that a mount or namespace is missing, which must not count as a deletion.
             if all(not message or "policy does not exist" in message for message in error.errors):
                 return None
@@ -95,7 +95,7 @@ class ReadOnlyServer:
         if body.get("wrap_info"):
             raise ItemFailed(f"the {self.role} wraps its response, as a control group does; use a token without one")
         if "data" not in body and response.status != 204:
-            raise ItemFailed(f"{self.role}: GET {path}: status {response.status}, {_NOT_VAULT}")
+            raise ItemFailed(f"{self.role}: GET {path}: status {response.status}, {_NOT_VAULT_HINT}")
         data = body.get("data")
         if not isinstance(data, dict | None):
             raise ItemFailed(f"the {self.role}'s response has no object as its data")
@@ -133,7 +133,7 @@ class ReadOnlyServer:
         return message
 
     def _translate(self, error: ClientError) -> Exception:
-        """Convert a client error to one that ends the import if the server is down, or else only the item."""
+        """Convert a client error to ImportFailed if the server is unavailable, and otherwise to ItemFailed."""
         message = f"{self.role}: {error}"
         is_down = isinstance(error, RequestFailed) and error.status in {0, 412, 429, 502, 503, 504}
         return ImportFailed(message) if is_down or isinstance(error, ResponseInvalid) else ItemFailed(message)

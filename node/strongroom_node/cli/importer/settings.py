@@ -14,14 +14,22 @@ from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 NO_PASSWORD_HASH: Final = "$2b$10$" + "." * 53
 """A well-formed bcrypt hash of all zero bits, which no password matches. A login fails like any wrong password."""
 
-_RENAMED: Final = ("policies", "period", "ttl", "max_ttl", "num_uses", "bound_cidrs", "explicit_max_ttl")
+_DEPRECATED_TOKEN_FIELDS: Final = (
+    "policies",
+    "period",
+    "ttl",
+    "max_ttl",
+    "num_uses",
+    "bound_cidrs",
+    "explicit_max_ttl",
+)
 """Deprecated fields that repeat the field of the same name with the prefix `token_`."""
 
-_ROTATION: Final = ("rotation_period", "rotation_schedule", "rotation_window")
-_READ_ONLY: Final = frozenset({"name", "key", "role_id", "status", "token_reviewer_jwt_set"})
-"""Fields of responses that are not worth a report if no request has them."""
+_ROTATION_FIELDS: Final = ("rotation_period", "rotation_schedule", "rotation_window")
+_READ_ONLY_FIELDS: Final = frozenset({"name", "key", "role_id", "status", "token_reviewer_jwt_set"})
+"""Response fields that are not reported as omitted if the target does not accept them."""
 
-_IMPLIED: Final = {"issuer_ref": "default"}
+_IMPLIED_DEFAULTS: Final = {"issuer_ref": "default"}
 """OpenBao's defaults of fields that the target lacks, and that describe how the target behaves anyway."""
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -63,7 +71,7 @@ def encode_value(value: Any, field_type: str, stored: Any) -> Any:
 class Settings(Collection):
     """One configuration, or the roles or users under a prefix. Only the fields that the target declares are copied.
 
-    With `is_mount_new`, the import has enabled the mount, so a configuration that it has never seen is a default.
+    With `is_mount_new`, the import has enabled the mount, so a configuration without a baseline is a default.
     """
 
     def __init__(self, migration: Migration, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:
@@ -112,13 +120,15 @@ class Settings(Collection):
     def _select_fields(self, name: str, source: Body, fields: dict[str, str]) -> Body:
         """Return the fields to write, and report those that are set but cannot be written."""
         source = {
-            field: value for field, value in source.items() if not (field in _RENAMED and f"token_{field}" in source)
+            field: value
+            for field, value in source.items()
+            if not (field in _DEPRECATED_TOKEN_FIELDS and f"token_{field}" in source)
         }
-        if rotation := [field for field in _ROTATION if source.pop(field, None)]:
-            self.omit(name, f"{', '.join(rotation)}: set it after the cutover, or both servers would rotate")
-        in_use = {field for field, value in drop_empty(source).items() if value != _IMPLIED.get(field)}
-        if unknown := sorted(in_use - fields.keys() - _READ_ONLY):
-            self.omit(name, f"settings that the target does not have: {', '.join(unknown)}")
+        if rotation_fields := [field for field in _ROTATION_FIELDS if source.pop(field, None)]:
+            self.omit(name, f"{', '.join(rotation_fields)}: set it after the cutover, or both servers would rotate")
+        set_fields = {field for field, value in drop_empty(source).items() if value != _IMPLIED_DEFAULTS.get(field)}
+        if unsupported_fields := sorted(set_fields - fields.keys() - _READ_ONLY_FIELDS):
+            self.omit(name, f"settings that the target does not have: {', '.join(unsupported_fields)}")
         return {field: value for field, value in source.items() if field in fields}
 
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
@@ -126,15 +136,15 @@ class Settings(Collection):
         if self.is_target_missing:
             return source, None
         fields = await self._load_fields(name)
-        selected = self._select_fields(name, source, fields)
+        selected_fields = self._select_fields(name, source, fields)
 
         def normalize(document: Body) -> Body:
-            return drop_empty({field: normalize_value(document.get(field), fields[field]) for field in selected})
+            return drop_empty({field: normalize_value(document.get(field), fields[field]) for field in selected_fields})
 
         return normalize(source), None if target is None else normalize(target)
 
     def check_importable(self, _name: str, source: Body, target: Body | None) -> None:
-        """Leave a setting to the operator if it does not work without its secret, or a write would erase that."""
+        """Reject a setting that needs a secret that the source withholds, or whose write would erase the target's."""
         if self._spec.is_manual and (self._needs_secret(source) or self._needs_secret(target or {})):
             raise NotImportable(f"the source does not return {self._spec.secret}: write this configuration yourself")
 
@@ -145,19 +155,19 @@ class Settings(Collection):
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Write the fields. If a new item got a default for a field that is empty on the source, clear it."""
         await self._write_fields(name, source, target)
-        if target is None and (created := await self.read(self.migration.target, name)) is not None:
-            desired, actual = await self.project(name, source, created)
+        if target is None and (created_document := await self.read(self.migration.target, name)) is not None:
+            desired, actual = await self.project(name, source, created_document)
             if actual and actual.keys() - desired.keys():
                 record_intent(actual)
-                await self._write_fields(name, source, created)
+                await self._write_fields(name, source, created_document)
 
     async def _write_fields(self, name: str, source: Body, target: Body | None) -> None:
         """Send an empty field only if it changes something, because not every path accepts it."""
         fields, body = await self._load_fields(name), {}
         for field, value in self._select_fields(name, source, fields).items():
-            stored = (target or {}).get(field)
-            if value or isinstance(value, int) or stored:
-                body[field] = encode_value(value, fields[field], stored)
+            target_value = (target or {}).get(field)
+            if value or isinstance(value, int) or target_value:
+                body[field] = encode_value(value, fields[field], target_value)
         await self.migration.target.write(self.prefix + name, self._complete_body(body, source, target))
 
     def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
@@ -194,7 +204,7 @@ class TokenRoles(Settings):
     """Token roles. A deprecated field such as `period` is returned only if it was written without its successor."""
 
     def _complete_body(self, body: Body, source: Body, _target: Body | None) -> Body:
-        for field in _RENAMED:
+        for field in _DEPRECATED_TOKEN_FIELDS:
             if source.get(field):
                 body[field] = body.pop(f"token_{field}")
         return body
@@ -247,7 +257,7 @@ class SSHRoles(Settings):
         return role
 
 
-SPECIAL_CASES: Final[dict[tuple[str, str], type[Settings]]] = {
+SPECIAL_COLLECTIONS: Final[dict[tuple[str, str], type[Settings]]] = {
     ("approle", "role/"): AppRoles,
     ("database", "config/"): DatabaseConnections,
     ("ldap", "config"): LDAPConfig,

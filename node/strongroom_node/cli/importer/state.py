@@ -15,9 +15,9 @@ from strongroom_client.common.files import write_atomically
 from strongroom_node.cli.importer.decision import Baseline
 from strongroom_node.cli.importer.servers import ImportFailed
 
-_FORMAT: Final = 1
+_FORMAT_VERSION: Final = 1
 _FINGERPRINT_BYTES: Final = 16
-_MODE: Final = 0o600
+_FILE_MODE: Final = 0o600
 
 _decode_line = msgspec.json.Decoder(tuple[str, str, Baseline | None]).decode
 
@@ -33,7 +33,7 @@ class ImportState:
     def __init__(self, path: str, source_id: str, key: bytes) -> None:
         self._path = path
         self._key = key
-        self._header = {"format": _FORMAT, "source": source_id, "target": self.fingerprint("target")}
+        self._header = {"format": _FORMAT_VERSION, "source": source_id, "target": self.fingerprint("target")}
         self._baselines: dict[str, dict[str, Baseline]] = {}
         self._file: BinaryIO | None = None
 
@@ -53,7 +53,7 @@ class ImportState:
 
     def open_for_writing(self) -> None:
         """Lock and read the file, or create it. Raises ImportFailed or OSError."""
-        file = os.fdopen(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND, _MODE), "r+b")
+        file = os.fdopen(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND, _FILE_MODE), "r+b")
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             length = self._parse(file.read())
@@ -73,7 +73,7 @@ class ImportState:
             return
         entries = ((key, *pair) for key, baselines in self._baselines.items() for pair in baselines.items())
         with self._file:
-            write_atomically(self._path, msgspec.json.Encoder().encode_lines([self._header, *entries]), _MODE)
+            write_atomically(self._path, msgspec.json.Encoder().encode_lines([self._header, *entries]), _FILE_MODE)
         self._file = None
 
     def get(self, collection: str, name: str) -> Baseline | None:
@@ -89,7 +89,7 @@ class ImportState:
         return list(self._baselines.get(collection, ()))
 
     def put(self, collection: str, name: str, baseline: Baseline | None) -> None:
-        """Record or remove a baseline. It survives a killed process; one lost with the machine causes a conflict."""
+        """Record or remove a baseline. It is not fsynced; losing it in a host crash causes a conflict."""
         if baseline != self.get(collection, name):
             self._apply(collection, name, baseline)
             self._append((collection, name, baseline))
@@ -111,9 +111,9 @@ class ImportState:
         if not content:
             return 0
         length = content.rfind(b"\n") + 1
-        first, *lines = content[:length].splitlines() or [b""]
+        header_line, *lines = content[:length].splitlines() or [b""]
         try:
-            self._check_header(msgspec.json.decode(first, type=dict[str, Any]))
+            self._check_header(msgspec.json.decode(header_line, type=dict[str, Any]))
             for line in lines:
                 self._apply(*_decode_line(line))
         except (msgspec.DecodeError, UnicodeError, RecursionError):

@@ -12,7 +12,7 @@ from strongroom_node.cli.importer.mounts import BUILTIN_PATHS, Mounts, identify_
 from strongroom_node.cli.importer.policies import ACLPolicies, PasswordPolicies
 from strongroom_node.cli.importer.rounds import Mode, Outcome, Round
 from strongroom_node.cli.importer.servers import ItemFailed
-from strongroom_node.cli.importer.settings import SPECIAL_CASES, Settings
+from strongroom_node.cli.importer.settings import SPECIAL_COLLECTIONS, Settings
 from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.transit import TransitKeys
 
@@ -21,13 +21,13 @@ _NEW_MOUNTS: Final = "new mounts"
 
 
 async def run_round(migration: Migration, import_round: Round) -> None:
-    """Visit everything that the source holds. Raises ImportFailed."""
+    """Visit all collections of the source. Raises ImportFailed."""
     source_table, target_table = await read_mount_table(migration.source), await read_mount_table(migration.target)
     if import_round.mode is Mode.COPY:
         for path in source_table.keys() - target_table.keys():
             import_round.state.put(_NEW_MOUNTS, path, Baseline())
     await import_round.visit([Mounts(migration, source_table, target_table)])
-    contents: list[Collection] = []
+    mount_collections: list[Collection] = []
     for path, entry in sorted(source_table.items()):
         outcome, target_mount = import_round.outcomes.get(path), target_table.get(path)
         is_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
@@ -42,7 +42,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
         is_new = import_round.state.get(_NEW_MOUNTS, path) is not None
         for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
             collection.is_target_missing = is_planned
-            contents.append(collection)
+            mount_collections.append(collection)
         omissions = catalog.AUTH_OMISSIONS if path.startswith("auth/") else catalog.ENGINE_OMISSIONS
         await _report_omissions(migration, path, omissions.get(identify_type(entry), {}))
     migration.omissions.update(catalog.SYSTEM_OMISSIONS.items())
@@ -54,7 +54,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
             IdentityRecords(migration, "entities", "entity"),
             IdentityRecords(migration, "groups", "group"),
             GroupMembers(migration),
-            *sorted(contents, key=lambda collection: collection.kind == "secrets"),
+            *sorted(mount_collections, key=lambda collection: collection.kind == "secrets"),
         ]
     )
     await import_round.finish()
@@ -70,13 +70,13 @@ def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
 
 
 def _list_collections(migration: Migration, path: str, entry: Body, *, is_mount_new: bool) -> list[Collection]:
-    # With the accessor in the key, a mount that was replaced on the source does not look as if all was deleted.
+    # With the accessor in the key, a mount that was replaced on the source does not cause deletions on the target.
     mount_type, key = identify_type(entry), f"{path} {entry['accessor']} "
     specs = (catalog.AUTH_SETTINGS if path.startswith("auth/") else catalog.ENGINE_SETTINGS).get(mount_type)
     if specs is None:
         migration.omissions.add((path, f"the contents of a {mount_type} mount: configure it again"))
     collections: list[Collection] = [
-        SPECIAL_CASES.get((mount_type, spec.path), Settings)(
+        SPECIAL_COLLECTIONS.get((mount_type, spec.path), Settings)(
             migration, path, spec, key + spec.path, is_mount_new=is_mount_new
         )
         for spec in specs or ()

@@ -14,7 +14,7 @@ from strongroom_node.cli.importer.kv import parse_micros
 from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 
 _SUPPORTED_TYPE: Final = re.compile(r"aes\d+-gcm96|x?chacha20-poly1305|ed25519|ecdsa-p\d+|rsa-\d+|mldsa-\d+|hmac")
-_SETTINGS: Final = (
+_KEY_SETTINGS: Final = (
     "type",
     "latest_version",
     "min_decryption_version",
@@ -53,11 +53,11 @@ class TransitKeys(Collection):
                 self.omit(name, "auto_rotate_period: set it after the cutover, or the two keys would diverge")
             if key["min_decryption_version"] > max(key.get("min_available_version", 0), 1):
                 self.omit(name, "versions below min_decryption_version: lower it on the source to copy them")
-        created = {
+        creation_times = {
             number: parse_micros(version["creation_time"]) // 1_000_000 if isinstance(version, dict) else version
             for number, version in (key.get("keys") or {}).items()
         }
-        return drop_empty({**{field: key.get(field) for field in _SETTINGS}, "versions": created})
+        return drop_empty({**{field: key.get(field) for field in _KEY_SETTINGS}, "versions": creation_times})
 
     def check_importable(self, _name: str, source: Body, target: Body | None) -> None:
         """Reject a key that the source does not export, that the target cannot use, or that would replace another."""
@@ -74,9 +74,9 @@ class TransitKeys(Collection):
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Restore the key with all versions that the source exports."""
-        created, now = source.get("versions", {}), int(time.time())  # HMAC keys report no times
-        exported = await self.read_values(self.migration.source, name, source)
-        versions = [{**keys, "created": created.get(number, now)} for number, keys in exported.items()]
+        creation_times, now = source.get("versions", {}), int(time.time())  # HMAC keys report no times
+        exported_keys = await self.read_values(self.migration.source, name, source)
+        versions = [{**keys, "created": creation_times.get(number, now)} for number, keys in exported_keys.items()]
         body = {"key": {**source, "versions": versions}, "force": target is not None}
         await self.migration.target.write(f"sys/import/transit-key/{self.prefix.removesuffix('keys/')}{name}", body)
 

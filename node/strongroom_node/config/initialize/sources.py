@@ -64,7 +64,7 @@ def decode_value(value: Value, report: NoticeCollector) -> Any:
 
 
 def require_known_keys(block: ObjectValue, names: Collection[str]) -> None:
-    """Raise HCLError for an unknown key. A warning would come too late: the requests run only once."""
+    """Raise HCLError for an unknown key. A warning is not enough, because the requests run only once."""
     for item in block.items:
         if item.name not in names:
             hint = suggest_name(item, names) or f"there are {', '.join(names)}"

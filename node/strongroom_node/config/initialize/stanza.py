@@ -29,7 +29,7 @@ FIELD_TYPES: Final = {
 }
 """The fields of a request, and the type that each is converted to."""
 
-_NAME: Final = r"[A-Za-z_][A-Za-z0-9_-]*"
+_NAME_PATTERN: Final = r"[A-Za-z_][A-Za-z0-9_-]*"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,34 +52,36 @@ class InitialRequest:
         return f'{self.location}: initialize "{self.stanza}", request "{self.name}"'
 
 
-def decode_initialize(block: Block, earlier: Sequence[InitialRequest], report: NoticeCollector) -> list[InitialRequest]:
-    """Return the requests of a stanza, which may refer to the `earlier` ones. Raises HCLError."""
-    stanza = _read_name(block, "initialize", {request.stanza for request in earlier})
+def decode_initialize(
+    block: Block, earlier_requests: Sequence[InitialRequest], report: NoticeCollector
+) -> list[InitialRequest]:
+    """Return the requests of a stanza, which may refer to `earlier_requests`. Raises HCLError."""
+    stanza = _read_name(block, "initialize", {request.stanza for request in earlier_requests})
     require_known_keys(block.body, ("request", "when"))
-    keys = {request.key for request in earlier}
-    condition = _decode_field(block.body, "when", keys, report) if block.body.named("when") else True
+    earlier_keys = {request.key for request in earlier_requests}
+    condition = _decode_field(block.body, "when", earlier_keys, report) if block.body.named("when") else True
     requests: list[InitialRequest] = []
     for request_block in iter_stanzas(block.body, "request"):
         name = _read_name(request_block, "request", {request.name for request in requests})
-        fields = _decode_fields(request_block, keys, report)
+        fields = _decode_fields(request_block, earlier_keys, report)
         requests.append(InitialRequest(stanza, name, fields, condition, report.locate(request_block.position)))
-        keys.add((stanza, name))
+        earlier_keys.add((stanza, name))
     if not requests:
         raise HCLError(block.position, f'initialize "{stanza}" has no request')
     return requests
 
 
 def _read_name(block: Block, kind: str, used_names: Collection[str]) -> str:
-    if len(block.labels) != 1 or not re.fullmatch(_NAME, block.labels[0]):
-        raise HCLError(block.position, f"{kind} needs one name that matches {_NAME}")
+    if len(block.labels) != 1 or not re.fullmatch(_NAME_PATTERN, block.labels[0]):
+        raise HCLError(block.position, f"{kind} needs one name that matches {_NAME_PATTERN}")
     if block.labels[0] in used_names:
         raise HCLError(block.position, f'{kind} "{block.labels[0]}" is declared twice')
     return block.labels[0]
 
 
-def _decode_fields(block: Block, keys: Collection[tuple[str, str]], report: NoticeCollector) -> dict[str, Any]:
+def _decode_fields(block: Block, earlier_keys: Collection[tuple[str, str]], report: NoticeCollector) -> dict[str, Any]:
     require_known_keys(block.body, FIELD_TYPES)
-    fields = {item.name: _decode_field(block.body, item.name, keys, report) for item in block.body.items}
+    fields = {item.name: _decode_field(block.body, item.name, earlier_keys, report) for item in block.body.items}
     for name in ("operation", "path"):
         if not fields.get(name):
             raise HCLError(block.position, f"{name} is missing")
@@ -88,16 +90,18 @@ def _decode_fields(block: Block, keys: Collection[tuple[str, str]], report: Noti
     return fields
 
 
-def _decode_field(body: ObjectValue, name: str, keys: Collection[tuple[str, str]], report: NoticeCollector) -> Any:
-    """Decode a field, and check its type and that it refers only to the requests in `keys`."""
-    item, *repeated = body.named(name)
-    if repeated:
-        raise HCLError(repeated[0].position, f"{name} is set twice")
+def _decode_field(
+    body: ObjectValue, name: str, earlier_keys: Collection[tuple[str, str]], report: NoticeCollector
+) -> Any:
+    """Decode a field, and check its type and that it refers only to the requests in `earlier_keys`."""
+    item, *duplicates = body.named(name)
+    if duplicates:
+        raise HCLError(duplicates[0].position, f"{name} is set twice")
     if len(item.keys) > 1:
         raise HCLError(item.keys[1].position, f"{name} takes no name")
     value = decode_value(item.value, report)
     for source in iter_sources(value):
-        if source.kind in {"request", "response"} and source.request_key not in keys:
+        if source.kind in {"request", "response"} and source.request_key not in earlier_keys:
             stanza, request = source.request_key
             reason = f'there is no earlier request "{request}" in initialize "{stanza}"'
             raise HCLError(source.location.position or item.position, reason)

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.cli.importer.decision import CHANGES, UNCLAIMED, Baseline, Observation, Status, decide
+from strongroom_node.cli.importer.decision import CHANGE_STATUSES, UNCLAIMED, Baseline, Observation, Status, decide
 
 STEPS = st.sampled_from(["edit source", "delete source", "round", "killed before write", "killed after write"])
 
@@ -11,9 +11,9 @@ STEPS = st.sampled_from(["edit source", "delete source", "round", "killed before
 def run_round(baseline, source, target, step="round"):
     """Return the status, the next baseline and the target's next value."""
     status = decide(baseline, Observation(source, target, source, target))
-    if status is Status.EQUAL or (status in CHANGES and step == "round"):
+    if status is Status.EQUAL or (status in CHANGE_STATUSES and step == "round"):
         return status, Baseline(source, source), source
-    if status in CHANGES:
+    if status in CHANGE_STATUSES:
         return status, Baseline(UNCLAIMED, target, (source,)), source if step == "killed after write" else target
     return status, baseline, target
 
@@ -26,7 +26,7 @@ def test_target_converges_without_conflicts_if_only_the_import_writes_to_it(step
             source = f"s{number}" if step == "edit source" else ""
         else:
             status, baseline, target = run_round(baseline, source, target, step)
-            assert status is Status.EQUAL or status in CHANGES
+            assert status is Status.EQUAL or status in CHANGE_STATUSES
     assert target == source
 
 
