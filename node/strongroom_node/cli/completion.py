@@ -126,7 +126,7 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
     if any(edit_results):
         return OK
     if any((home / name).exists() for name in (".bashrc", ".zshrc", ".config/fish")):
-        streams.print_stderr("Nothing was changed: the shells' start files are as they should be.")
+        streams.print_stderr("Nothing was changed: the shell startup files are already up to date.")
         return OK
     streams.print_stderr(
         f"Error: {home} has no .bashrc, .zshrc or .config/fish to install completion in; create one first"

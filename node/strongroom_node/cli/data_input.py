@@ -96,7 +96,7 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
         streams.print_stderr(_VALUE_WARNING.format(key=key, what="begins with a byte-order mark", instead=remedy))
     if "\x00" in value:
         remedy = "save text as UTF-8; send other data as base64."
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="has zero bytes, as no text has", instead=remedy))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, what="contains a NUL byte", instead=remedy))
     # A trailing newline is normal for multiline values, such as PEM and policies, and for OpenSSH public keys.
     if value.endswith("\n") and value.count("\n") == 1 and not _SSH_KEY.match(value):
         remedy = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"

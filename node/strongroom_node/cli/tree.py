@@ -64,7 +64,7 @@ _KV = CommandGroup(
     {
         "copy": _create_leaf("kv_move:COPY", "Copies secrets with all their versions"),
         "delete": _create_leaf("kv_versions:DELETE", "Deletes versions of a key"),
-        "destroy": _create_leaf("kv_versions:DESTROY", "Removes versions of a key for good"),
+        "destroy": _create_leaf("kv_versions:DESTROY", "Permanently removes versions of a key"),
         "enable-versioning": _create_leaf("kv_versions:ENABLE_VERSIONING", "Turns on versioning"),
         "find": _create_leaf("kv_find:FIND", "Finds secrets by name or custom metadata"),
         "get": _create_leaf("kv:GET", "Retrieves data"),
@@ -122,7 +122,7 @@ _AUTOPILOT = CommandGroup(
 )
 _SNAPSHOT = CommandGroup(
     "Save and restore snapshots of the storage",
-    "Saves a snapshot of the cluster's storage to a file, and puts one back.",
+    "Saves a snapshot of the cluster's storage to a file, and restores one.",
     {
         "inspect": _create_leaf("snapshot:INSPECT", "Summarizes a snapshot file"),
         "restore": _create_leaf("snapshot:RESTORE", "Installs a snapshot"),
@@ -281,10 +281,10 @@ _TOKEN = CommandGroup(
 )
 _TRANSIT = CommandGroup(
     "Interact with transit engines",
-    "Brings keys that you have into the transit engine.",
+    "Imports your own keys into the transit engine.",
     {
         "import": _create_leaf("transit:IMPORT", "Imports your own key material as a key"),
-        "import-version": _create_leaf("transit:IMPORT_VERSION", "Adds such material to an imported key"),
+        "import-version": _create_leaf("transit:IMPORT_VERSION", "Imports key material as a new key version"),
     },
 )
 

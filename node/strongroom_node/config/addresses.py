@@ -20,7 +20,7 @@ def split_address(address: str) -> tuple[str, int]:
         host, port = address, str(API_PORT)
     port_number = parse_port(port)
     if port_number is None:
-        raise AddressInvalid(f'"{address}" is no address to listen on')
+        raise AddressInvalid(f'"{address}" is not a valid listen address')
     return host.removeprefix("[").removesuffix("]"), port_number
 
 

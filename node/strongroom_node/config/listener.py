@@ -271,7 +271,7 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
         ),
         (
             not listener.telemetry.metrics_path or listener.telemetry.metrics_only,
-            "metrics_path is allowed with metrics_only only",
+            "metrics_path requires metrics_only",
         ),
     )
     for is_valid, reason in checks:
@@ -289,7 +289,7 @@ def _check_pki(listener: ListenerConfig, position: Position) -> None:
     if listener.tls_cert_file or listener.tls_key_file:
         raise HCLError(position, "tls_pki_path and tls_cert_file exclude each other")
     if _PKI_SIGN_PATH.fullmatch(listener.tls_pki_path) is None:
-        raise HCLError(position, "tls_pki_path must be MOUNT/sign/ROLE, as pki/sign/node")
+        raise HCLError(position, "tls_pki_path must be MOUNT/sign/ROLE, such as pki/sign/node")
     if not listener.tls_pki_names or not all(name and name.isascii() for name in listener.tls_pki_names):
         raise HCLError(position, "tls_pki_names must have the host names and addresses at which clients call this node")
 

@@ -301,7 +301,7 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
     disabled_seals = [seal for seal in seals if seal.disabled]
     if len(disabled_seals) > 1:
         location_prefix = _format_location(disabled_seals[1].location)
-        raise ConfigInvalid(f"{location_prefix}only one seal may be disabled: the one that a migration leaves")
+        raise ConfigInvalid(f"{location_prefix}only one seal may be disabled: the old seal of a seal migration")
 
 
 def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:

@@ -86,7 +86,7 @@ class ServerConfig:
     default_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
     """The TTL of tokens and leases, unless their mount or role sets one. At most `max_lease_ttl`."""
     max_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
-    """The longest life of tokens and leases, including renewals, unless their mount sets another."""
+    """The maximum TTL of tokens and leases, including renewals, unless their mount sets another."""
     default_max_request_duration: float = setting(values.read_duration, 90.0)
     """The time limit of a request, unless its listener sets `max_request_duration`."""
     cache_size: int = setting(values.read_integer, 131_072)

@@ -22,7 +22,7 @@ class ConfigSource:
 
     def __str__(self) -> str:
         """Return the source's name for error details, with a note if the source is empty."""
-        return self.name if self.tree.items else f"{self.name} (nothing is in it)"
+        return self.name if self.tree.items else f"{self.name} (empty)"
 
 
 def read_variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | None:

@@ -139,6 +139,6 @@ def _parse_headers(name: str, value: Value) -> dict[str, str]:
                 read_strings(name, item.value) if isinstance(item.value, ListValue) else [read_string(name, item.value)]
             )
             if _HEADER_NAME.match(item.name) is None or any(ord(char) < 32 or ord(char) == 127 for char in text):
-                raise HCLError(item.position, f"{name}: not a header that HTTP can carry")
+                raise HCLError(item.position, f"{name}: invalid HTTP header name or value")
             headers[item.name] = text
     return headers

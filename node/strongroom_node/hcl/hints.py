@@ -9,7 +9,7 @@ _KEYWORDS: Final = frozenset({"true", "false", "null"})
 _CHARACTER_HINTS: Final = {
     **dict.fromkeys("“”„‟«»″", 'typographic quotes: use "'),
     **dict.fromkeys("'‘’‚´", 'a string needs double quotes, "'),  # noqa: RUF001 -- intentional
-    "`": "a fence of Markdown does not belong to the text",
+    "`": "remove the Markdown code fence",
 }
 _HCL_HINTS: Final = {
     ":": "a value comes after =, the settings of a block in { }; YAML is not read",
@@ -26,10 +26,10 @@ def find_syntax_hint(text: str, offset: int, *, is_json: bool) -> str:
         word = match[0].lower()
         if word in _KEYWORDS and word != match[0]:
             return f"{word} must be lower case"
-        return "" if word in _KEYWORDS else "a text needs double quotes"
+        return "" if word in _KEYWORDS else "a string needs double quotes"
     if char == "{" and not is_json and (match := _COMMENTS.match(text, 0, offset + 1)) and match.end() == offset:
         return "if this is JSON: it has no comments, and begins with {"
     hint = _CHARACTER_HINTS.get(char) or (_JSON_HINTS if is_json else _HCL_HINTS).get(char)
     if hint is None and char and char not in '[]{}",=:+-.<' and not char.isdigit():
-        hint = f"the character {json.dumps(char, ensure_ascii=not char.isprintable())} means nothing here"
+        hint = f"the character {json.dumps(char, ensure_ascii=not char.isprintable())} is not valid here"
     return hint or ""

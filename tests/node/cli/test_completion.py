@@ -88,7 +88,7 @@ def test_install_distinguishes_a_missing_shell_file_from_an_installed_one(strong
     (tmp_path / ".bashrc").write_text("")
     assert strongroom("-autocomplete-install").err == ""
     outcome = strongroom("-autocomplete-install")
-    assert (outcome.code, outcome.err) == (0, "Nothing was changed: the shells' start files are as they should be.\n")
+    assert (outcome.code, outcome.err) == (0, "Nothing was changed: the shell startup files are already up to date.\n")
 
 
 def test_autocomplete_install_is_idempotent_and_uninstall_reverts_it(strongroom, tmp_path: Path) -> None:

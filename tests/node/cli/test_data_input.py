@@ -111,7 +111,7 @@ def test_json_file_with_a_byte_order_mark_is_decoded(tmp_path: Path, encoding: s
         (b"s3cret\n", "ends with a newline"),
         (b"s3cret\r\n", "ends with a newline"),
         (b"\xef\xbb\xbfs3cret", "begins with a byte-order mark"),
-        ("s3cret".encode("utf-16-le"), "has zero bytes"),
+        ("s3cret".encode("utf-16-le"), "contains a NUL byte"),
         (b"-----BEGIN X-----\nYQ==\n-----END X-----\n", ""),
         (b"ssh-ed25519 AAAA ann@example\n", ""),
         (b"ssh-secret\n", "ends with a newline"),

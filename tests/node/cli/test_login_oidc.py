@@ -70,8 +70,8 @@ def test_oidc_login_stores_the_token(strongroom, dev_server: Server, browser: Pa
     [
         (["port=none"], None, "cannot listen for the browser"),
         (["port=99999"], None, "cannot listen for the browser"),
-        (["port=0"], "", "the role allows no login that comes back to http://localhost:"),
-        (["port=0"], "file:///etc/passwd", "the role allows no login"),
+        (["port=0"], "", "the role does not allow the redirect URI http://localhost:"),
+        (["port=0"], "file:///etc/passwd", "the role does not allow the redirect URI"),
     ],
 )
 def test_invalid_port_or_auth_url_fails_immediately(strongroom, vault, words, auth_url, message) -> None:

@@ -74,7 +74,7 @@ def test_pki_commands_issue_verify_reissue_and_list_intermediates_across_two_mou
 
 def test_invalid_arguments_are_reported(vault):
     for words, message in (
-        (("verify-sign", "cli-root", "cli-pki"), "is no issuer"),
+        (("verify-sign", "cli-root", "cli-pki"), "is not an issuer path"),
         (("verify-sign", "cli-root/issuer/none", "cli-root/issuer/default"), "unable to find PKI issuer"),
         (("issue", "cli-root/issuer/default", "cli-pki"), "arguments"),
         (("issue", "cli-root/issuer/default", "cli-pki", "common_name"), "key=value"),

@@ -91,8 +91,8 @@ def test_no_exec_prints_only_the_credentials(strongroom, vault: FakeVault) -> No
         (("-mode=dynamic", "-role=r", "a@127.0.0.1"), "not dynamic"),
         (("-mode=ca", "a@127.0.0.1"), "-role is needed"),
         (("-mode=ca", "-role=r", "a@127.0.0.1"), "id_rsa.pub: no such file"),
-        (("-mode=ca", "-role=r", "--", "-oProxyCommand=x"), "is no host"),
-        (("-mode=otp", "a@127.0.0.1"), "no role reaches 127.0.0.1"),
+        (("-mode=ca", "-role=r", "--", "-oProxyCommand=x"), "is not a host"),
+        (("-mode=otp", "a@127.0.0.1"), "no role matches 127.0.0.1"),
         (("-mode=otp", "-role=r", "-ssh-executable=/nowhere/ssh", "a@127.0.0.1"), "/nowhere/ssh cannot be started"),
     ],
 )

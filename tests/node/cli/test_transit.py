@@ -39,9 +39,9 @@ def test_imported_key_is_wrapped_with_the_servers_wrapping_key(
 @pytest.mark.parametrize(
     ("path", "key", "reason"),
     [
-        ("orders", "AA==", "orders is no transit key"),
-        ("transit/keys/a/b", "AA==", "is no transit key"),
-        ("transit/keys/a", "s3cret!", "The key is no base64"),
+        ("orders", "AA==", "orders is not a transit key path"),
+        ("transit/keys/a/b", "AA==", "is not a transit key path"),
+        ("transit/keys/a", "s3cret!", "The key is not valid base64"),
         ("transit/keys/a", "@nowhere", "open nowhere: no such file"),
     ],
 )

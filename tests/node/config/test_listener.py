@@ -26,7 +26,7 @@ def parse_listener(body, kind="tcp"):
         ),
         ("tls_disable = 1 x_forwarded_for_hop_skips = -1", "x_forwarded_for_hop_skips cannot be negative"),
         ('tls_disable = 1 role = "chief"', "role must be default or metrics_only"),
-        ('tls_disable = 1 telemetry { metrics_path = "/m" }', "metrics_path is allowed with metrics_only only"),
+        ('tls_disable = 1 telemetry { metrics_path = "/m" }', "metrics_path requires metrics_only"),
         (
             'tls_disable = 1 custom_response_headers { "default" = { "x-vault-a" = "b" } }',
             "X-Vault headers cannot be set",

@@ -286,7 +286,7 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         ('listener "tcp" {}', "f0.hcl:1:1: 'tls_cert_file' must be set, or tls_disable = true"),
         ('listener "quic" {}', 'f0.hcl:1:1: unsupported listener type "quic"; there are tcp and unix'),
         ("listener = 5", "f0.hcl:1:12: listener must be a block"),
-        ('listener "tcp" { tls_disable = 1 address = "a:b" }', 'f0.hcl:1:1: "a:b" is no address to listen on'),
+        ('listener "tcp" { tls_disable = 1 address = "a:b" }', 'f0.hcl:1:1: "a:b" is not a valid listen address'),
         ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: the template in "{{ GetMood }}" finds no address: function "GetMood" not defined'),
         ('storage "raft" { path = "x" performance_multiplier = 11 }', "f0.hcl:1:1: performance_multiplier must be from 0 to 10"),
         ('user_lockout "kerberos" {}', 'f0.hcl:1:1: user_lockout "kerberos": there are all, userpass, ldap and approle'),
@@ -295,7 +295,7 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
          'f0.hcl:4:1: seal "ocikms" is not available in this version; there are awskms, azurekeyvault, gcpckms, pkcs11, shamir, static, transit'),
         (BASE + 'seal "static" {}\nseal "transit" {}', "f0.hcl:5:1: several seals at once are not available in this version"),
         (BASE + 'seal "static" { disabled = "true" }\nseal "transit" { disabled = true }',
-         "f0.hcl:5:1: only one seal may be disabled: the one that a migration leaves"),
+         "f0.hcl:5:1: only one seal may be disabled: the old seal of a seal migration"),
         (BASE + 'seal "shamir" { disabled = "true" }', 'f0.hcl:4:1: seal "shamir" cannot be disabled: leave the stanza out'),
         ('storage "raft" { node_id = "x" } listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: 'path' must be set"),
         ('storage "mssql" { connection_url = "u" } listener "tcp" { tls_disable = 1 }',
@@ -345,7 +345,7 @@ def test_keys_are_case_insensitive():
          "warning: unknown or unsupported field tls_disabel found in configuration at f0.hcl:2:18: did you mean tls_disable?"),
         ('Our server\nstorage "inmem" {}',
          "warning: unknown or unsupported field Our found in configuration at f0.hcl:1:1: storage in line 2 was read as a part of it; a comment begins with #"),
-        ("# nothing", "read: f0.hcl (nothing is in it)"),
+        ("# nothing", "read: f0.hcl (empty)"),
     ],
 )  # fmt: skip
 def test_error_details_include_the_unknown_keys(text, detail):
@@ -358,9 +358,7 @@ def test_directory_without_configuration_files_is_reported(tmp_path):
     (tmp_path / "server.conf").write_text(BASE)
     with pytest.raises(ConfigInvalid, match="A storage backend must be specified") as raised:
         load_config([tmp_path], {})
-    assert raised.value.details == (
-        f"read: {tmp_path}, a directory of which .hcl and .json files are read (nothing is in it)",
-    )
+    assert raised.value.details == (f"read: {tmp_path}, a directory of which .hcl and .json files are read (empty)",)
 
 
 def test_every_service_registration_is_loaded():

@@ -116,7 +116,7 @@ the approval does not count, because you are in none of the request's groups.
 )
 DENY: Final = Command(
     "[options] ACCESSOR",
-    """Denies a request for good, or withdraws your own. The requester sees the -reason.
+    """Permanently denies a request, or withdraws your own. The requester sees the -reason.
 
     $ vault approval deny -reason="use the staging database" 4Xb1mA...""",
     _deny_request,

@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_secret, print_value, print_warnings, report_no_value
 
 FORCE: Final = Flag("force", "Allow a write without key=value data.", kind="bool", aliases=("f",))
-DETAILED: Final = Flag("detailed", "Show more about each item, where the path knows more.", kind="bool")
+DETAILED: Final = Flag("detailed", "Show each key's details, if the path returns key_info.", kind="bool")
 
 
 def build_query(data: dict[str, Any]) -> dict[str, str | list[str]]:
@@ -220,7 +220,7 @@ LIST: Final = Command(
         DETAILED._replace(section="Output Options", variable="DETAILED"),
         SNAPSHOT_ID,
         Flag("after", "Start after this key, if the path supports pagination."),
-        Flag("limit", "At most this many keys, where the path supports pages.", kind="int", default="-1"),
+        Flag("limit", "Maximum number of keys, if the path supports pagination.", kind="int", default="-1"),
     ),
     arguments_min=1,
     arguments_max=1,
@@ -228,7 +228,7 @@ LIST: Final = Command(
 )
 UNWRAP: Final = Command(
     "[options] [TOKEN]",
-    """Opens a wrapped response: prints it as "read" would have. Without a token, opens the one in use.
+    """Unwraps a wrapped response and prints it like "read". TOKEN defaults to the current token.
 
     $ vault unwrap hvs.CAESIA...""",
     _unwrap_response,

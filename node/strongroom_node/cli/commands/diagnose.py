@@ -25,13 +25,13 @@ def _run_diagnose(context: Context) -> int:
         diagnosis = import_module("strongroom_node.server.diagnosis")
     except ImportError as error:
         raise CommandFailed(
-            f"The server's parts are not installed here: {error.name} is missing.", EXIT_INTERNAL_ERROR
+            f"The server is not installed here: {error.name} is missing.", EXIT_INTERNAL_ERROR
         ) from error
     skipped_checks = context.flags.get_list("skip")
     for name in skipped_checks:
         if name not in diagnosis.CHECKS and name != "initialize":
             context.streams.print_stderr(
-                f'No check is called "{name}", so none is left out: {", ".join(diagnosis.CHECKS)}'
+                f'No check is called "{name}", so it is ignored. Checks: {", ".join(diagnosis.CHECKS)}'
             )
     with show_long_wait(context.streams.stderr, "Running the checks"):
         findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped_checks)

@@ -14,7 +14,7 @@ from strongroom_node.cli.output import print_secret, report_no_value
 
 VERSIONS: Final = Flag(
     "versions",
-    "The versions meant, with commas or the flag repeated.",
+    "Comma-separated version numbers. May be repeated.",
     kind="strings",
     section="Common Options",
 )
@@ -113,7 +113,7 @@ DELETE: Final = Command(
 )
 UNDELETE: Final = Command(
     "[options] KEY",
-    """Brings deleted versions of a key back.
+    """Restores deleted versions of a key.
 
     $ vault kv undelete -mount=secret -versions=2 app""",
     _undelete_versions,
@@ -123,7 +123,7 @@ UNDELETE: Final = Command(
     completes="paths",
 )
 DESTROY: Final = UNDELETE._replace(
-    help="""Removes versions of a key for good.
+    help="""Permanently removes versions of a key.
 
     $ vault kv destroy -mount=secret -versions=2 app""",
     run=_destroy_versions,

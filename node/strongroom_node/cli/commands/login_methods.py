@@ -313,8 +313,8 @@ Configuration:
         _log_in_with_oidc,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
-  Logs in at an OpenID provider, in a browser that comes back to this machine,
-  where the command listens meanwhile.
+  Logs in at an OpenID provider, in a browser. The provider redirects the
+  browser to a listener that the command starts on this machine.
 
       $ {program} login -method={type} role=people
 

@@ -156,9 +156,7 @@ def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri
     body = {"role": credentials.values.get("role", ""), "redirect_uri": redirect_uri, "client_nonce": nonce}
     data = client.call("PUT", f"auth/{credentials.path}/oidc/auth_url", body, is_wrapped=False).data()
     if not str(data.get("auth_url")).startswith(("https://", "http://")):
-        raise LoginFailed(
-            f"the role allows no login that comes back to {redirect_uri}; the server's log has the reason"
-        )
+        raise LoginFailed(f"the role does not allow the redirect URI {redirect_uri}; the server's log has the reason")
     return data
 
 

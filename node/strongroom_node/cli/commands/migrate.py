@@ -27,7 +27,7 @@ def _run_migrate(context: Context) -> int:
     try:
         module = import_module("strongroom_node.server.migration")
     except ImportError as error:
-        raise CommandFailed(f"The server's parts are not installed here: {error.name} is missing.", 2) from error
+        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", 2) from error
     try:
         with ProgressLine(context.streams.stderr) as progress:
             summary = module.migrate(paths, os.environ, partial(_show_records, progress))

@@ -31,8 +31,8 @@ MOUNT_FIELD_DEFAULTS: Final[Body] = {
 }
 MOVE_POLL_INTERVAL_SECONDS: Final = 0.5
 _LIST_FLAGS: Final = (
-    ("audit-non-hmac-request-keys", "audit_non_hmac_request_keys", "A request key audit devices show as it is."),
-    ("audit-non-hmac-response-keys", "audit_non_hmac_response_keys", "A response key audit devices show as it is."),
+    ("audit-non-hmac-request-keys", "audit_non_hmac_request_keys", "A request key that audit devices do not HMAC."),
+    ("audit-non-hmac-response-keys", "audit_non_hmac_response_keys", "A response key that audit devices do not HMAC."),
     ("passthrough-request-headers", "passthrough_request_headers", "A request header the mount may see."),
     ("allowed-response-headers", "allowed_response_headers", "A response header the mount may set."),
 )
@@ -42,14 +42,14 @@ def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
     """Return the flags that `enable` and `tune` share."""
     return (
         *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _LIST_FLAGS),
-        Flag("default-lease-ttl", f"The default life of the {noun}'s leases.", kind="duration"),
+        Flag("default-lease-ttl", f"The default TTL of the {noun}'s leases.", kind="duration"),
         Flag("description", f"Description of the {noun}."),
         Flag(
             "listing-visibility",
             "Whether the user interface lists the mount to anyone.",
             choices=("unauth", "hidden"),
         ),
-        Flag("max-lease-ttl", f"The longest life of the {noun}'s leases.", kind="duration"),
+        Flag("max-lease-ttl", f"The maximum TTL of the {noun}'s leases.", kind="duration"),
         Flag("options", "A key=value option of the mount. May be repeated.", kind="key=value"),
         Flag("plugin-version", "The version of the plugin to run."),
         Flag("version", f"The version of the {noun}.", kind="int"),

@@ -28,7 +28,7 @@ def _read_issuer(context: Context, path: str) -> dict[str, Any]:
     """Read an issuer's certificate and chain by its path, such as `pki/issuer/default`."""
     issuer_path = path.strip("/").removesuffix("/json")
     if "/issuer/" not in f"/{issuer_path}":
-        raise UsageFailed(f"{path} is no issuer: name one as pki/issuer/default")
+        raise UsageFailed(f"{path} is not an issuer path, such as pki/issuer/default")
     issuer_response = context.call(f"Error reading {path}", "GET", f"{issuer_path}/json").data()
     if not issuer_response.get("certificate"):
         raise CommandFailed(f"There is no certificate at {path}")

@@ -141,7 +141,7 @@ LIST: Final = Command(
     "[options] [TYPE]",
     "Lists the plugins of the catalog; of one type (auth, database, secret) if given.",
     _list_plugins,
-    flags=(FORMAT, Flag("detailed", "Show more about each.", kind="bool", variable="DETAILED")),
+    flags=(FORMAT, Flag("detailed", "Also show the deprecation status.", kind="bool", variable="DETAILED")),
     arguments_max=1,
 )
 INFO: Final = Command(

@@ -135,7 +135,7 @@ DELETE: Final = Command(
 )
 FMT: Final = Command(
     "[options] PATH",
-    """Lays a local policy file out evenly; the file is overwritten.
+    """Formats a local policy file in place.
 
     $ vault policy fmt app.hcl""",
     _format_policy,

@@ -37,7 +37,7 @@ def _read_pem_flag(context: Context, flag: str) -> str:
         except ValueError as error:
             raise UsageFailed(f"Failed to read {value[1:]}: {error}") from error
     elif value and PEM_MARKER not in value:
-        raise UsageFailed(f"The value of -{flag} is no PEM. If it is the path of a file, write -{flag}=@PATH")
+        raise UsageFailed(f"The value of -{flag} is not PEM. If it is the path of a file, write -{flag}=@PATH")
     return value
 
 

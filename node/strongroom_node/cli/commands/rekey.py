@@ -268,8 +268,8 @@ REKEY: Final = Command(
             kind="bool",
             section=_BACKUP_SECTION,
         ),
-        Flag("backup-delete", "Delete the copy.", kind="bool", section=_BACKUP_SECTION),
-        Flag("backup-retrieve", "Print the copy.", kind="bool", section=_BACKUP_SECTION),
+        Flag("backup-delete", "Delete the key backup.", kind="bool", section=_BACKUP_SECTION),
+        Flag("backup-retrieve", "Print the key backup.", kind="bool", section=_BACKUP_SECTION),
     ),
     arguments_max=1,
 )

@@ -208,7 +208,7 @@ SAVE: Final = Command(
 )
 RESTORE: Final = Command(
     "[options] FILE",
-    """Puts a snapshot back in the place of everything in storage.
+    """Restores a snapshot, which replaces all data in storage.
 
     $ vault operator raft snapshot restore backup.snap""",
     _restore_snapshot,
@@ -229,7 +229,9 @@ INSPECT: Final = Command(
     _inspect_snapshot,
     flags=(
         FORMAT,
-        Flag("depth", "Group keys by so many path segments: 1 if omitted, 2 with -filter, 0 for each key.", kind="int"),
+        Flag(
+            "depth", "Group keys by this many path segments: 1 if omitted, 2 with -filter, 0 for each key.", kind="int"
+        ),
         Flag("details", "Show the count and size of records by key prefix.", kind="bool", default="true"),
         Flag("filter", "Count only the keys with this prefix."),
     ),

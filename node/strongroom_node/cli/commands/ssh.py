@@ -26,14 +26,16 @@ def _run_ssh(context: Context) -> int:
     user, _, host = target.rpartition("@")
     user = user or getpass.getuser()
     if host.startswith("-") or user.startswith("-"):
-        raise UsageFailed(f"{target} is no host: name one as ubuntu@10.0.0.5, and options of ssh behind it")
+        raise UsageFailed(f"{target} is not a host, such as ubuntu@10.0.0.5; put ssh options after the host")
     match context.flags.get_string("mode").lower():
         case "ca":
             return _connect_with_certificate(context, user, host, options)
         case "otp":
             return _connect_with_otp(context, user, host, options)
         case mode:
-            raise UsageFailed(f'-mode must be "ca" or "otp", as the role is{f", not {mode}" if mode else ""}')
+            raise UsageFailed(
+                f'-mode must be "ca" or "otp"{f", not {mode}" if mode else ""}, and match the key_type of the role'
+            )
 
 
 def _get_mount_point(context: Context) -> str:
@@ -144,7 +146,7 @@ def _look_up_role(context: Context, address: str) -> str:
     ).data()
     roles = [str(name) for name in response.get("roles") or ()]
     if len(roles) != 1:
-        message = f"several roles reach {address}: {', '.join(roles)}" if roles else f"no role reaches {address}"
+        message = f"several roles match {address}: {', '.join(roles)}" if roles else f"no role matches {address}"
         raise UsageFailed(f"{message}. Name one with -role")
     return roles[0]
 
@@ -201,14 +203,16 @@ SSH: Final = Command(
         *OUTPUT,
         Flag("mode", 'The kind of the role: "ca" or "otp".'),
         Flag("role", "The role to request credentials from."),
-        Flag("mount-point", "Where the engine is.", default="ssh/"),
+        Flag("mount-point", "Mount path of the SSH engine.", default="ssh/"),
         Flag("no-exec", "Print the credentials, and start nothing.", kind="bool"),
         Flag("ssh-executable", "The program to start.", default="ssh"),
-        Flag("strict-host-key-checking", "As ssh has it.", variable="SSH_STRICT_HOST_KEY_CHECKING"),
-        Flag("user-known-hosts-file", "As ssh has it.", variable="SSH_USER_KNOWN_HOSTS_FILE"),
+        Flag(
+            "strict-host-key-checking", "The ssh option StrictHostKeyChecking.", variable="SSH_STRICT_HOST_KEY_CHECKING"
+        ),
+        Flag("user-known-hosts-file", "The ssh option UserKnownHostsFile.", variable="SSH_USER_KNOWN_HOSTS_FILE"),
         Flag("public-key-path", "The public key to sign; defaults to the first one in ~/.ssh."),
         Flag("private-key-path", "The private key; defaults to the public key's path without .pub."),
-        Flag("valid-principals", "Names in the certificate, in place of the user's."),
+        Flag("valid-principals", "The certificate's principals; defaults to the user name."),
         Flag(
             "host-key-mount-point",
             "The mount whose CA signs host keys. If set, only hosts with such a certificate are trusted.",

@@ -112,7 +112,7 @@ LOOKUP: Final = Command(
 )
 RENEW: Final = Command(
     "[options] [TOKEN]",
-    """Extends a token's life; that of the token in use without an argument.
+    """Renews a token. Without an argument, it renews the current token.
 
     $ vault token renew -increment=30m""",
     _renew_token,

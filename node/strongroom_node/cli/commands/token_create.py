@@ -47,9 +47,9 @@ CREATE: Final = Command(
         *OUTPUT,
         Flag("display-name", "A name that shows in logs and lookups."),
         Flag("entity-alias", "The entity alias to tie the token to; needs -role."),
-        Flag("explicit-max-ttl", "The longest life, however often it is renewed.", kind="duration"),
+        Flag("explicit-max-ttl", "The maximum TTL, which renewals cannot exceed.", kind="duration"),
         Flag("id", "A custom token value; requires a root or sudo token."),
-        Flag("metadata", "A key=value note about the token. May be repeated.", kind="key=value"),
+        Flag("metadata", "Token metadata as key=value. May be repeated.", kind="key=value"),
         Flag("no-default-policy", 'Leave the "default" policy out.', kind="bool"),
         Flag(
             "orphan",

@@ -24,7 +24,7 @@ def _send_wrapped_key(context: Context, action: str) -> int:
     path, key_argument, *options = context.arguments
     mount, separator, name = path.strip("/").rpartition("/keys/")
     if not (mount and separator and name) or "/" in name:
-        raise UsageFailed(f"{path} is no transit key: name one as transit/keys/orders")
+        raise UsageFailed(f"{path} is not a transit key path, such as transit/keys/orders")
     data = parse_data(options, context.streams)
     key = _read_key_material(context, key_argument)
     wrapping_key = context.call("Error reading the wrapping key", "GET", f"{mount}/wrapping_key").data()
@@ -43,7 +43,7 @@ def _read_key_material(context: Context, key_argument: str) -> bytes:
             text = read_file(key_argument[1:]) if key_argument.startswith("@") else key_argument.encode()
         return base64.b64decode(b"".join(text.split()), validate=True)
     except binascii.Error as error:
-        raise UsageFailed("The key is no base64") from error
+        raise UsageFailed("The key is not valid base64") from error
     except ValueError as error:
         raise UsageFailed(f"Error reading the key: {error}") from error
 
@@ -60,7 +60,7 @@ def _wrap_key(key: bytes, wrapping_key: str) -> str:
     except ValueError as error:
         raise CommandFailed("The server's wrapping key cannot be read") from error
     if not isinstance(public_key, rsa.RSAPublicKey):
-        raise CommandFailed("The server's wrapping key is no RSA key")
+        raise CommandFailed("The server's wrapping key is not an RSA key")
     ephemeral_key = AESGCM.generate_key(256)
     oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
     return base64.b64encode(
