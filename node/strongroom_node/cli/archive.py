@@ -57,7 +57,8 @@ def read_archive(
                     or (name != _STATE_FILE and size > SMALL_FILE_BYTES_MAX)
                 ):
                     raise CorruptArchive(f"it contains an unexpected file: {name[:64]!r}")
-                digest, content = hashlib.sha256(), bytearray()
+                digest = hashlib.sha256()
+                content = bytearray()
                 for chunk in _read_content(stream, size):
                     digest.update(chunk)
                     if name == _STATE_FILE:
@@ -117,7 +118,8 @@ def _read_header(stream: gzip.GzipFile) -> tuple[str, int] | None:
             return None
         if _parse_octal(block[148:156]) != sum(block[:148]) + sum(block[156:]) + 8 * ord(" "):
             raise CorruptArchive("it is not a tar archive")
-        kind, size = block[156:157], _parse_size(block[124:136])
+        kind = block[156:157]
+        size = _parse_size(block[124:136])
         if kind in {b"x", b"g"} and size <= SMALL_FILE_BYTES_MAX:  # PAX header: Go writes sizes above 8 GiB here
             match = _PAX_SIZE_RECORD.search(b"".join(_read_content(stream, size)))
             pax_size = int(match[1]) if match is not None else pax_size

@@ -40,7 +40,8 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
     """Return the distinct requests to the client's namespace, and the time of the first. Raises CommandFailed."""
     namespace = context.flags.get_string("namespace").strip("/")
     totals: dict[_Request, tuple[int, datetime]] = {}
-    first_time, malformed_count = datetime.max.replace(tzinfo=UTC), 0
+    first_time = datetime.max.replace(tzinfo=UTC)
+    malformed_count = 0
     for line in (line for file in files for line in _read_lines(context, file)):
         try:
             parsed = _parse_entry(line, "" if namespace == "root" else namespace)
@@ -50,7 +51,8 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
         if parsed is not None:
             request, time = parsed
             count, last_time = totals.get(request, (0, time))
-            totals[request], first_time = (count + 1, max(last_time, time)), min(first_time, time)
+            totals[request] = (count + 1, max(last_time, time))
+            first_time = min(first_time, time)
             if len(totals) > REQUESTS_MAX:
                 raise CommandFailed(f"The audit logs have over {REQUESTS_MAX:,} distinct requests. Split them.", 1)
     if not totals:
@@ -86,13 +88,15 @@ def _parse_entry(line: bytes, namespace: str) -> tuple[_Request, datetime] | Non
     Only response entries count: every request has one, whereas a denied request may lack a request entry.
     """
     entry = json.loads(line[line.index(b"{") :])
-    request, auth = entry["request"], entry.get("auth") or {}
+    request = entry["request"]
+    auth = entry.get("auth") or {}
     if entry["type"] != "response" or request["operation"] not in _OPERATIONS or not request.get("client_token"):
         return None
     policies = auth.get("token_policies") or auth.get("policies")
     if not policies or (request.get("namespace") or {}).get("path", "").strip("/") != namespace:
         return None
-    metadata, path = auth.get("metadata") or {}, request["path"]
+    metadata = auth.get("metadata") or {}
+    path = request["path"]
     if not isinstance(path, str) or not 0 < len(path) <= PATH_CHARACTERS_MAX:
         raise ValueError("invalid path")
     role = metadata.get("role_name") or metadata.get("role")

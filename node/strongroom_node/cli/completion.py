@@ -63,7 +63,8 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
     match = find_command(words)
     if not isinstance(match.node, CommandEntry) or current_word.startswith("-"):
         return []
-    command, settings = load_command(match.node), {**environment, **COMPLETION_SETTINGS}
+    command = load_command(match.node)
+    settings = {**environment, **COMPLETION_SETTINGS}
     try:
         parsed = parse_flags(command.list_flags(), match.remaining_words, settings)
     except UsageFailed:  # the preceding flag still lacks its value

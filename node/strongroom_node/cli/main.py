@@ -143,7 +143,9 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
 
 
 def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:
-    flags, streams, program = command.list_flags(), invocation.streams, invocation.program
+    flags = command.list_flags()
+    streams = invocation.streams
+    program = invocation.program
     words = (
         match.remaining_words[: match.remaining_words.index("--")]
         if "--" in match.remaining_words

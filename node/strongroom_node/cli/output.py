@@ -79,7 +79,8 @@ def print_warnings(context: Context, warnings: list[str] | None) -> None:
 
 def print_response_warnings(context: Context, reply: Response) -> None:
     """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
-    secret, header = reply.envelope(), reply.headers.get(WARNING_HEADER)
+    secret = reply.envelope()
+    header = reply.headers.get(WARNING_HEADER)
     print_warnings(context, [header] if header else secret.warnings if secret else None)
 
 

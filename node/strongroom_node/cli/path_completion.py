@@ -79,7 +79,8 @@ def _list_children(context: Context, directory: str, *, is_key: bool) -> set[str
 
 def _list_mounts(context: Context, *, is_key: bool) -> set[str]:
     data = context.call("", "GET", "sys/internal/ui/mounts").data()
-    engines, methods = data.get("secret"), data.get("auth")
+    engines = data.get("secret")
+    methods = data.get("auth")
     names = {
         path
         for path, mount in (engines if isinstance(engines, dict) else {}).items()
@@ -105,7 +106,8 @@ def _list_declared_paths(context: Context, directory: str) -> set[str]:
 
 def _find_next_segments(patterns: Iterable[list[str]], segments: list[str]) -> Iterable[str]:
     for pattern in patterns:
-        leading_segments, remaining_segments = pattern[: len(segments)], pattern[len(segments) :]
+        leading_segments = pattern[: len(segments)]
+        remaining_segments = pattern[len(segments) :]
         if (
             remaining_segments
             and "{" not in remaining_segments[0]

@@ -121,7 +121,9 @@ class ProgressLine:
             self._due_time = now + (REDRAW_INTERVAL_SECONDS if self._is_terminal else LOG_INTERVAL_SECONDS)
 
     def _update(self, phase: str, done: float, total: float, unit: str) -> None:
-        label, previous, now = self._step + phase, self._sample, self._clock()
+        label = self._step + phase
+        previous = self._sample
+        now = self._clock()
         if previous is not None and (previous.label, previous.unit) == (label, unit) and done >= previous.done:
             self._sample = _Sample(label, done, total, unit, previous.start_time, previous.start_done)
         else:

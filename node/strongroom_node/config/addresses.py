@@ -17,7 +17,8 @@ def split_address(address: str) -> tuple[str, int]:
     """Split `host:port`, `[v6]:port`, `:port` or a bare host (port 8200) into host and port. Raises AddressInvalid."""
     host, separator, port = address.rpartition(":")
     if not separator or (":" in host and not host.endswith("]")):
-        host, port = address, str(API_PORT)
+        host = address
+        port = str(API_PORT)
     port_number = parse_port(port)
     if port_number is None:
         raise AddressInvalid(f'"{address}" is not a valid listen address')

@@ -30,7 +30,8 @@ def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclarat
     """Decode and validate one stanza, without opening its device. Raises HCLError."""
     settings = dict(zip(("type", "path"), block.labels, strict=False))
     settings |= decode_block(READERS, block.body, report, ("options",))
-    kind, path = settings.get("type", ""), settings.get("path", "").strip("/")
+    kind = settings.get("type", "")
+    path = settings.get("path", "").strip("/")
     if not kind or not path or len(block.labels) > 2:
         raise HCLError(block.position, 'audit needs a type and a path, such as audit "file" "main"')
     if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):

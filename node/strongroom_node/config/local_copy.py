@@ -39,7 +39,8 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
         return Path(state_directory)
     if os.access(_CONTAINER_DIRECTORY, os.W_OK | os.X_OK):
         return _CONTAINER_DIRECTORY
-    legacy_directory, fingerprint = _locate_legacy_directory(), _compute_node_fingerprint(config)
+    legacy_directory = _locate_legacy_directory()
+    fingerprint = _compute_node_fingerprint(config)
     node_directory = legacy_directory.with_name(f"{legacy_directory.name}-{fingerprint}")
     if config.storage is None or config.storage.type != "postgresql":
         return node_directory

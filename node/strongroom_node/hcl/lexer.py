@@ -30,7 +30,9 @@ _COMMON_TOKEN = re.compile(
     r'[ \t\r\n]*+(?:([\[\]{},=])|"([^"\\$\n]*+)"|([^\W\d][\w\-.]*+)|([1-9][0-9]{0,17}+)(?![0-9.eE]))'
 )
 _JSON_COMMON_TOKEN = re.compile(r'[ \t\r\n]*+(?:([\[\]{},:])|"([^"\\\x00-\x1f]*+)")')
-_SYMBOL_GROUP, _PLAIN_STRING_GROUP, _WORD_GROUP = 1, 2, 3
+_SYMBOL_GROUP = 1
+_PLAIN_STRING_GROUP = 2
+_WORD_GROUP = 3
 
 _BLANK = re.compile(r"(?:[ \t\r\n]++|(?:#|//)[^\n]*+){0,1000}+")
 """Whitespace and line comments, at most 1,000 runs per match, because a match holds the GIL."""
@@ -210,7 +212,9 @@ class Lexer:
 
     def _find_string_end(self) -> int:
         """Return the offset after the closing quote. Quotes and newlines inside `${...}` do not close the string."""
-        text, offset, brace_depth = self._text, self.offset + 1, 0
+        text = self._text
+        offset = self.offset + 1
+        brace_depth = 0
         while True:
             if match := _PLAIN_STRING_CHARACTERS.match(text, offset):
                 offset = match.end()

@@ -36,7 +36,9 @@ def decode_string(body: str) -> str:
         fragment = _FRAGMENT.match(body, offset)
         if fragment is None:
             raise EscapeInvalid(offset + 1)
-        kind, start, offset = fragment.lastgroup, offset, fragment.end()
+        kind = fragment.lastgroup
+        start = offset
+        offset = fragment.end()
         if kind == "open":
             end = _find_interpolation_end(body, offset)
             decoded += body[fragment.start() : end].encode()

@@ -126,7 +126,8 @@ def _build_templates(context: Context) -> Iterator[str]:
 def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
     """Yield the secret at a path, or every secret below a path that ends in `/*`."""
     path = clean_path(argument)
-    is_tree, path = path.endswith("/*"), path.removesuffix("/*")
+    is_tree = path.endswith("/*")
+    path = path.removesuffix("/*")
     if "*" in path:
         reason = "cannot contain '*' wildcard characters except as the last element of the path"
         raise CommandFailed(f'Error: the path "{argument}" {reason}', SERVER_ERROR)

@@ -18,7 +18,8 @@ def _enable_device(context: Context) -> int:
         raise UsageFailed(
             "Error enabling audit device: audit type missing. Valid types include 'file', 'socket' and 'syslog'.",
         )
-    flags, kind = context.flags, context.arguments[0].strip()
+    flags = context.flags
+    kind = context.arguments[0].strip()
     path = (flags.get_string("path").strip("/") or kind) + "/"
     body: dict[str, Any] = {
         "type": kind,

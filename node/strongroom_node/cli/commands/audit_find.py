@@ -17,7 +17,8 @@ PAGE_ENTRIES_MAX: Final = 1000
 
 
 def _find_entries(context: Context) -> int:
-    flags, limit = context.flags, context.flags.get_int("limit")
+    flags = context.flags
+    limit = context.flags.get_int("limit")
     body = {
         "path": context.arguments[0],
         "from": parse_time_flag(flags, "from"),

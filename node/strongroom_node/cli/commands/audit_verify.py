@@ -41,7 +41,8 @@ class _LogLines:
             self._file_starts.append((count, path))
             try:
                 with nullcontext(self._stdin) if path == "-" else open(path, "rb") as file:  # noqa: PTH123
-                    read_bytes, size = 0, 0 if path == "-" else os.fstat(file.fileno()).st_size
+                    read_bytes = 0
+                    size = 0 if path == "-" else os.fstat(file.fileno()).st_size
                     for line in file:
                         count += 1
                         read_bytes += len(line)

@@ -82,7 +82,8 @@ def _run_drill(context: Context) -> int:
 
 
 def _build_request(context: Context) -> Body:
-    kind, seconds = context.arguments[0], context.flags.get_int("seconds")
+    kind = context.arguments[0]
+    seconds = context.flags.get_int("seconds")
     if kind not in {"step-down", "silence"}:
         raise UsageFailed(f'Unknown kind of drill "{kind}": use "step-down" or "silence"')
     if context.flags.get_int("max-gap") <= 0:

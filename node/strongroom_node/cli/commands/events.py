@@ -67,7 +67,8 @@ class _Subscriber:
             yield from self._iter_messages(connection.sock, response)
 
     def _iter_messages(self, sock: socket.socket, response: http.client.HTTPResponse) -> Iterator[str]:
-        websocket, message = Connection(ConnectionType.CLIENT), ""
+        websocket = Connection(ConnectionType.CLIENT)
+        message = ""
         while True:
             try:
                 websocket.receive_data(response.fp.read1(_READ_BYTES) or None)
@@ -79,7 +80,8 @@ class _Subscriber:
                     if event.message_finished:
                         yield message
                         # A server that sent no position, such as Vault, cannot resume.
-                        self.position, message = self.position and json.loads(message)["id"], ""
+                        self.position = self.position and json.loads(message)["id"]
+                        message = ""
                 elif isinstance(event, websocket_events.Ping):
                     self.position = self.position and event.payload.decode(errors="replace")
                     _send_control_frame(sock, websocket, event.response())

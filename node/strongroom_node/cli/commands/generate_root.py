@@ -88,10 +88,8 @@ def _generate_otp(context: Context) -> int:
 
 
 def _print_decoded_token(context: Context) -> int:
-    encoded_token, otp = (
-        context.streams.resolve_argument(context.flags.get_string("decode")),
-        context.flags.get_string("otp"),
-    )
+    encoded_token = context.streams.resolve_argument(context.flags.get_string("decode"))
+    otp = context.flags.get_string("otp")
     if not otp:
         raise UsageFailed("Missing otp: use -otp to supply it")
     try:
@@ -136,7 +134,8 @@ def _submit_share(context: Context) -> int:
         hint = wrap_text(NOT_STARTED_MESSAGE.format(program=context.program).strip(), 0)
         length = status.get("otp_length") or OTP_LENGTH_DEFAULT
         raise UsageFailed(f"{hint}\n{wrap_text(OTP_LENGTH_HINT.format(length=length), 0)}")
-    nonce, key = context.flags.get_string("nonce"), read_share(context, format_go_value(status.get("nonce", "")))
+    nonce = context.flags.get_string("nonce")
+    key = read_share(context, format_go_value(status.get("nonce", "")))
     if not context.arguments:
         nonce = format_go_value(status.get("nonce", ""))
     if not nonce:

@@ -193,7 +193,8 @@ def _patch_by_read_modify_write(context: Context, kv: KVPath, data: Body) -> int
     path = kv.build_v2_path("data")
     secret = read_version_for_update(context, path)
     body = (secret.data if secret is not None else None) or {}
-    current_data, metadata = body.get("data"), body.get("metadata")
+    current_data = body.get("data")
+    metadata = body.get("metadata")
     if not isinstance(current_data, dict) or not isinstance(metadata, dict):
         return report_no_value(context, path)
     removed_keys = {key for key, value in data.items() if value is None}  # stored nulls are preserved

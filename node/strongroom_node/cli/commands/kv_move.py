@@ -21,7 +21,8 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     with ProgressLine(context.streams.stderr) as progress:
         progress.show_wait("Checking")
         plan = context.call(f"Error {phase.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}).data()
-    is_table, is_confirmed = context.format == "table", context.flags.get_bool("yes")
+    is_table = context.format == "table"
+    is_confirmed = context.flags.get_bool("yes")
     if is_table:
         context.streams.print_line(escape_controls(f"Plan: {verb} {_describe_transfer(plan)}."))
         if plan["already_copied"]:
@@ -55,13 +56,15 @@ def _run_batches(context: Context, phase: str, body: dict[str, Any], total: int)
                     raise
                 hint = f"{counts['secrets']:,} of {total:,} secrets are done. Repeat the command to continue."
                 raise CommandFailed(f"{error}\n\n{hint}") from error
-            counts, cursor = {name: count + data[name] for name, count in counts.items()}, data["next"]
+            counts = {name: count + data[name] for name, count in counts.items()}
+            cursor = data["next"]
             if not cursor:
                 return counts
 
 
 def _describe_transfer(data: dict[str, Any]) -> str:
-    secrets, versions = format_count(data["secrets"], "secret"), format_count(data["versions"], "version")
+    secrets = format_count(data["secrets"], "secret")
+    versions = format_count(data["versions"], "version")
     return f"{secrets} with {versions} from {data['from']} to {data['to']}"
 
 

@@ -56,7 +56,8 @@ def _undo_changes(context: Context) -> int:
 
 def _apply_plan(context: Context, fields: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:
     """Apply all batches. Return the first response, which lists all problems, with the changes of every batch."""
-    total, results = len(plan["changes"]) + plan["remaining"], list[dict[str, Any]]()
+    total = len(plan["changes"]) + plan["remaining"]
+    results = list[dict[str, Any]]()
     with ProgressLine(context.streams.stderr) as progress:
         while not results or results[-1]["remaining"]:
             progress.show_count("Undoing", sum(len(result["changes"]) for result in results), "secrets", total)

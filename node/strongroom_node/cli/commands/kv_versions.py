@@ -75,7 +75,8 @@ def _roll_back_secret(context: Context) -> int:
         return report_no_value(context, path)
     target_secret = read_version_for_update(context, path, version)
     body = (target_secret.data if target_secret else None) or {}
-    data, version_metadata = body.get("data"), body.get("metadata")
+    data = body.get("data")
+    version_metadata = body.get("metadata")
     if isinstance(version_metadata, dict) and version_metadata.get("destroyed"):
         raise CommandFailed("Cannot roll back to a version that has been destroyed")
     if isinstance(version_metadata, dict) and version_metadata.get("deletion_time"):

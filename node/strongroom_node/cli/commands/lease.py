@@ -24,7 +24,8 @@ def _look_up_lease(context: Context) -> int:
 
 def _renew_lease(context: Context) -> int:
     # The two-argument form predates Vault 0.9.2: the second argument is the increment in seconds.
-    lease_id, increment = _require_lease_id(context), context.flags.get_int("increment") // SECOND
+    lease_id = _require_lease_id(context)
+    increment = context.flags.get_int("increment") // SECOND
     if len(context.arguments) == 2:
         if not context.arguments[1].isdigit():
             raise UsageFailed(f"Invalid increment: {context.arguments[1]}")
@@ -36,7 +37,9 @@ def _renew_lease(context: Context) -> int:
 def _revoke_lease(context: Context) -> int:
     flags = context.flags
     lease_id = context.arguments[0]
-    is_prefix, is_forced, is_sync = flags.get_bool("prefix"), flags.get_bool("force"), flags.get_bool("sync")
+    is_prefix = flags.get_bool("prefix")
+    is_forced = flags.get_bool("force")
+    is_sync = flags.get_bool("sync")
     if is_forced and not is_prefix:
         raise UsageFailed("Specifying -force requires also specifying -prefix")
     if is_forced:

@@ -24,7 +24,8 @@ _COUNT_COLUMNS: Final = {
 
 def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator[dict[str, Any]]:
     """Yield the data of each response until the server has scanned all leases."""
-    cursor, counts = "", Counter[str]()
+    cursor = ""
+    counts = Counter[str]()
     with ProgressLine(context.streams.stderr) as progress:
         while True:
             progress.show_count("Scanning", counts["scanned"], "leases", counts["total"])
@@ -107,7 +108,8 @@ def _list_leases(context: Context, owner_id: str) -> int:
 
 
 def _revoke_owner(context: Context) -> int:
-    owner_id, keeps_tokens = _parse_owner_id(context), context.flags.get_bool("keep-tokens")
+    owner_id = _parse_owner_id(context)
+    keeps_tokens = context.flags.get_bool("keep-tokens")
     if not context.flags.get_bool("yes"):
         return _print_plan(context, owner_id, keeps_tokens=keeps_tokens)
     totals, cursor = {"tokens": 0, "secrets": 0, "hidden": 0}, ""
@@ -122,7 +124,8 @@ def _revoke_owner(context: Context) -> int:
                 print_response_warnings(context, response)
             data = response.data()
             counts.update({name: data.get(name, 0) for name in ("scanned", "total")})
-            totals, cursor = {name: count + data.get(name, 0) for name, count in totals.items()}, data["next"]
+            totals = {name: count + data.get(name, 0) for name, count in totals.items()}
+            cursor = data["next"]
             if not cursor:
                 break
     if context.format != "table":
@@ -130,7 +133,8 @@ def _revoke_owner(context: Context) -> int:
     elif not any(totals.values()):
         context.streams.print_line(f"The owner {owner_id} has no leases to revoke.")
     else:
-        tokens, secrets = format_count(totals["tokens"], "token"), format_count(totals["secrets"], "secret")
+        tokens = format_count(totals["tokens"], "token")
+        secrets = format_count(totals["secrets"], "secret")
         context.streams.print_line(f"{'' if totals['hidden'] else 'Success! '}Revoked {tokens} and queued {secrets}.")
     _report_hidden(context, totals["hidden"])
     return SERVER_ERROR if totals["hidden"] else OK

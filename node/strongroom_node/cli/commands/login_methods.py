@@ -81,7 +81,8 @@ def _log_in_with_cert(client: SyncClient, credentials: LoginCredentials) -> Resp
 
 
 def _log_in_with_approle(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    role_id, secret_id = credentials.require("role_id"), credentials.values.get("secret_id", "")
+    role_id = credentials.require("role_id")
+    secret_id = credentials.values.get("secret_id", "")
     return _send_login(client, requests.build_approle_login(credentials.path, role_id, secret_id))
 
 
@@ -106,11 +107,13 @@ def _log_in_with_aws(client: SyncClient, credentials: LoginCredentials) -> Respo
 
 
 def _log_in_with_azure(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    values, role = credentials.values, credentials.require("role")
+    values = credentials.values
+    role = credentials.require("role")
     fields = {name: values.get(name, "") for name in RESOURCE_FIELDS}
     if values.get("jwt"):
         return _send_login(client, requests.build_login(credentials.path, role=role, jwt=values["jwt"], **fields))
-    client_id, object_id = values.get("client_id", ""), values.get("object_id", "")
+    client_id = values.get("client_id", "")
+    object_id = values.get("object_id", "")
     if client_id and object_id:
         raise LoginFailed("only one of 'object_id' or 'client_id' may be provided")
     resource = values.get("resource") or RESOURCE_DEFAULT
@@ -123,7 +126,8 @@ def _log_in_with_azure(client: SyncClient, credentials: LoginCredentials) -> Res
 
 
 def _log_in_with_gcp(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
-    values, role = credentials.values, credentials.require("role")
+    values = credentials.values
+    role = credentials.require("role")
     try:
         seconds = parse_duration(values.get("jwt_exp") or "15m") / SECOND
     except ValueError:

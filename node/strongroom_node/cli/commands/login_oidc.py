@@ -77,7 +77,8 @@ class _CallbackHandler(BaseHTTPRequestHandler):
 
     def _handle_callback(self, encoded_parameters: str) -> None:
         parameters = {name: values[0] for name, values in parse_qs(encoded_parameters).items()}
-        received_state, expected_state = parameters.get("state", ""), self.server.state
+        received_state = parameters.get("state", "")
+        expected_state = self.server.state
         is_expected = urlsplit(self.path).path == CALLBACK_PATH and secrets.compare_digest(
             received_state.encode(), expected_state.encode()
         )
@@ -123,7 +124,8 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
         )
     except (OSError, ValueError, OverflowError) as error:
         raise LoginFailed(f"cannot listen for the browser: {error}") from error
-    path, nonce = f"auth/{credentials.path}/oidc", secrets.token_urlsafe(20)
+    path = f"auth/{credentials.path}/oidc"
+    nonce = secrets.token_urlsafe(20)
     with listener:
         origin = f"{values.get('callbackmethod') or 'http'}://{values.get('callbackhost') or 'localhost'}"
         redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK_PATH}"
@@ -141,7 +143,8 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
 
 def _build_direct_uri(client: SyncClient, credentials: LoginCredentials) -> str:
     """Return the server's callback URL. Its path includes the namespace, because a browser sends no such header."""
-    values, server = credentials.values, urlsplit(client.settings.address)
+    values = credentials.values
+    server = urlsplit(client.settings.address)
     host = values.get("callbackhost") or server.hostname or "localhost"
     origin = f"{values.get('callbackmethod') or server.scheme}://{f'[{host}]' if ':' in host else host}"
     port = values.get("callbackport") or str(server.port or "")
@@ -177,7 +180,8 @@ def _poll_for_login(
     if not (interval_text.isascii() and interval_text.isdigit() and len(interval_text) < 5):
         raise LoginFailed("the server returned no valid poll_interval")
     _send_user_to_provider(credentials, data)
-    interval_seconds, deadline = max(int(interval_text), 1), time.monotonic() + CALLBACK_TIMEOUT_SECONDS
+    interval_seconds = max(int(interval_text), 1)
+    deadline = time.monotonic() + CALLBACK_TIMEOUT_SECONDS
     body, last_failure = {"state": data["state"], "client_nonce": nonce}, ""
     while time.monotonic() < deadline:
         time.sleep(interval_seconds)
@@ -186,7 +190,8 @@ def _poll_for_login(
         except ConnectionFailed as error:
             last_failure = f"; the last poll failed: {error}"
         except APIError as error:
-            reason, last_failure = "".join(error.errors), ""
+            reason = "".join(error.errors)
+            last_failure = ""
             if reason.endswith("slow_down") or error.status == 429:
                 interval_seconds += SLOW_DOWN_SECONDS
             elif error.status >= 500:

@@ -37,7 +37,9 @@ Configuration:
 
 def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     """Log in. While the request waits for a push notification, a thread polls for its number challenge."""
-    values, nonce, is_done = credentials.values, secrets.token_hex(16), threading.Event()
+    values = credentials.values
+    nonce = secrets.token_hex(16)
+    is_done = threading.Event()
     request = build_password_login(
         credentials.path,
         credentials.require("username"),

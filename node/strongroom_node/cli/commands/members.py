@@ -65,7 +65,8 @@ def _list_members(context: Context) -> int:
 def _format_terminal_row(node: dict[str, Any]) -> list[str]:
     version = str(node.get("version") or "")
     build = _BUILD_VERSION.search(version)
-    free_bytes, lag_seconds = node.get("disk_free_bytes"), node.get("lag_seconds")
+    free_bytes = node.get("disk_free_bytes")
+    lag_seconds = node.get("lag_seconds")
     return [
         str(node.get("node_id") or node.get("hostname") or ""),
         "active" if node.get("active_node") else "standby",
@@ -82,7 +83,8 @@ def _format_age(timestamp: str) -> str:
 
 
 def _format_disk(node: dict[str, Any]) -> str:
-    status, free_bytes = node.get("disk_status") or "", node.get("disk_free_bytes")
+    status = node.get("disk_status") or ""
+    free_bytes = node.get("disk_free_bytes")
     return status if free_bytes is None else f"{status}, {format_bytes(free_bytes)} free"
 
 

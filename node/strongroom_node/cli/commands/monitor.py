@@ -16,7 +16,8 @@ READ_TIMEOUT_SECONDS: Final = 86_400.0
 
 
 def _stream_log(context: Context) -> int:
-    level, log_format = context.flags.get_string("log-level").lower(), context.flags.get_string("log-format").lower()
+    level = context.flags.get_string("log-level").lower()
+    log_format = context.flags.get_string("log-format").lower()
     if level not in LEVELS:
         raise UsageFailed(f"{level} is an unknown log level. Valid log levels are: [{' '.join(LEVELS)}]")
     if log_format not in FORMATS:

@@ -41,7 +41,8 @@ class MountKind(NamedTuple):
 
     def enable(self, context: Context) -> int:
         """Run `enable`."""
-        flags, kind = context.flags, context.arguments[0].strip()
+        flags = context.flags
+        kind = context.arguments[0].strip()
         name = flags.get_string("plugin-name") if kind == "plugin" else kind
         path = (flags.get_string("path").strip("/") or name) + "/"
         body = {

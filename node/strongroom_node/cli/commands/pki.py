@@ -201,7 +201,8 @@ def _create_intermediate(context: Context, parent: str, mount: str, data: dict[s
     key_source = context.flags.get_string("type") if context.flags.is_declared("type") else "internal"
     if key_source not in _KEY_SOURCES:
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")
-    child_mount, parent_path = mount.strip("/"), parent.strip("/").removesuffix("/json")
+    child_mount = mount.strip("/")
+    parent_path = parent.strip("/").removesuffix("/json")
     _read_issuer(context, parent_path)
     csr_fields = {name: value for name, value in data.items() if name not in _SIGN_ONLY_FIELDS}
     csr_response = context.call(

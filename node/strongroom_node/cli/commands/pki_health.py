@@ -48,7 +48,9 @@ class PKIMount:
     """The PKI mount being checked. Each request is sent only when a check needs it."""
 
     def __init__(self, context: Context, path: str, now: datetime, config: HealthConfig) -> None:
-        self.path, self.now, self.config = path.strip("/"), now, config
+        self.path = path.strip("/")
+        self.now = now
+        self.config = config
         self._context = context
 
     def read(self, path: str, *, is_list: bool = False) -> dict[str, Any]:
@@ -106,7 +108,8 @@ def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
 def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
     is_enabled = mount.config.is_enabled
     for name in mount.list_keys("roles"):
-        role, path = mount.read(f"roles/{name}"), f"/{mount.path}/roles/{name}"
+        role = mount.read(f"roles/{name}")
+        path = f"/{mount.path}/roles/{name}"
         has_wildcards = role.get("allow_glob_domains") and role.get("allow_wildcard_certificates")
         if role.get("allow_any_name") and is_enabled("role_allows"):
             yield HealthFinding(

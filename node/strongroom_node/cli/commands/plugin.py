@@ -57,7 +57,8 @@ def _list_plugins(context: Context) -> int:
 
 
 def _show_plugin(context: Context) -> int:
-    kind, name = _parse_plugin_type(context), context.arguments[1].strip()
+    kind = _parse_plugin_type(context)
+    name = context.arguments[1].strip()
     query: dict[str, str | list[str]] = {}
     if context.flags.get_string("version"):
         query["version"] = context.flags.get_string("version")
@@ -68,7 +69,9 @@ def _show_plugin(context: Context) -> int:
 
 
 def _register_plugin(context: Context) -> int:
-    flags, kind, name = context.flags, _parse_plugin_type(context), context.arguments[1].strip()
+    flags = context.flags
+    kind = _parse_plugin_type(context)
+    name = context.arguments[1].strip()
     body: dict[str, Any] = {
         "command": flags.get_string("command") or name,
         "sha256": flags.get_string("sha256"),
@@ -88,7 +91,8 @@ def _register_plugin(context: Context) -> int:
 
 
 def _deregister_plugin(context: Context) -> int:
-    kind, name = _parse_plugin_type(context), context.arguments[1].strip()
+    kind = _parse_plugin_type(context)
+    name = context.arguments[1].strip()
     query: dict[str, str | list[str]] = {"version": context.flags.get_string("version")}
     path = f"sys/plugins/catalog/{kind}/{name}"
     context.call(f"Error deregistering plugin named {name}", "DELETE", path, query=query)
@@ -98,7 +102,9 @@ def _deregister_plugin(context: Context) -> int:
 
 def _reload_plugins(context: Context) -> int:
     flags = context.flags
-    plugin, mounts, scope = flags.get_string("plugin"), flags.get_list("mounts"), flags.get_string("scope")
+    plugin = flags.get_string("plugin")
+    mounts = flags.get_list("mounts")
+    scope = flags.get_string("scope")
     if not plugin and not mounts:
         raise UsageFailed(f"Not enough arguments (expected 1, got {len(context.arguments)})")
     if plugin and mounts:

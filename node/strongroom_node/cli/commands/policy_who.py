@@ -50,7 +50,8 @@ def _find_holders(context: Context) -> int:
 
 
 def _list_policy_holders(context: Context) -> int:
-    path, fields = f"sys/policies/holders/{context.arguments[0]}", {"limit": context.flags.get_int("limit")}
+    path = f"sys/policies/holders/{context.arguments[0]}"
+    fields = {"limit": context.flags.get_int("limit")}
     data = fetch_report(context, "Error listing the holders", "GET", path, fields)
     if context.format != "table":
         return print_value(context, data)

@@ -38,7 +38,8 @@ def format_lag(status: Body) -> str:
 
 
 def _show_status(context: Context) -> int:
-    site, state = Site(context), context.flags.get_string("wait")
+    site = Site(context)
+    state = context.flags.get_string("wait")
     if state and state not in _STATE_DESCRIPTIONS:
         raise UsageFailed(f"-wait must be one of: {', '.join(_STATE_DESCRIPTIONS)}")
     with ProgressLine(context.streams.stderr) as progress:
@@ -99,7 +100,8 @@ def _show_loss_report(context: Context) -> int:
             )
     if context.format != "table":
         return print_value(context, report)
-    changes, leases = report["changes"], report.get("unrevoked_leases", [])
+    changes = report["changes"]
+    leases = report.get("unrevoked_leases", [])
     if not report["exact"]:
         since = f" after {_format_time(report['last_time'])}" if report["last_time"] else ""
         context.streams.print_line(f"The report is not exact: any write{since} may be lost.")
@@ -116,7 +118,8 @@ def _show_loss_report(context: Context) -> int:
 
 
 def _configure_reads(context: Context) -> int:
-    site, flags = Site(context), context.flags
+    site = Site(context)
+    flags = context.flags
     fields: Body = {}
     if flags.is_provided("serve-reads"):
         fields["serve_reads"] = flags.get_bool("serve-reads")

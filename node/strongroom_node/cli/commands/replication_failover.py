@@ -15,8 +15,10 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 def _switch_over(context: Context) -> int:
-    primary, secondary = Site(context), Site(context, require_secondary_address(context))
-    primary_status, secondary_status = primary.read_status(), secondary.read_status()
+    primary = Site(context)
+    secondary = Site(context, require_secondary_address(context))
+    primary_status = primary.read_status()
+    secondary_status = secondary.read_status()
     is_same_cluster = primary_status.get("cluster_id") == secondary_status.get("cluster_id")
     if is_same_cluster and (primary_status["mode"], secondary_status["mode"]) == ("secondary", "primary"):
         raise CommandFailed(
@@ -71,7 +73,8 @@ def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondar
 
 
 def _promote_site(context: Context) -> int:
-    site, is_forced = Site(context), context.flags.get_bool("force")
+    site = Site(context)
+    is_forced = context.flags.get_bool("force")
     status = site.read_status()
     if status["mode"] != "secondary":
         raise CommandFailed(f"{site.address} is not a secondary; its mode is {status['mode']}")

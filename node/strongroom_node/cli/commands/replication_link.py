@@ -25,9 +25,12 @@ def require_secondary_address(context: Context) -> str:
 
 
 def _link_sites(context: Context) -> int:
-    name, flags, address = context.arguments[0], context.flags, require_secondary_address(context)
+    name = context.arguments[0]
+    flags = context.flags
+    address = require_secondary_address(context)
     primary = Site(context)
-    primary_status, secondary_status = primary.read_status(), Site(context, address, token="").read_status()
+    primary_status = primary.read_status()
+    secondary_status = Site(context, address, token="").read_status()
     confirm_plan(context, _plan_link(context, primary_status, secondary_status))
     is_new = secondary_status["mode"] == "disabled"
     secondary = Site(context, address, _resolve_secondary_token(context, is_new=is_new))
@@ -64,7 +67,8 @@ def _link_sites(context: Context) -> int:
 
 def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -> list[str]:
     """Return the steps of `link`. Raises CommandFailed if the roles of the sites do not allow it."""
-    primary, secondary = Site(context).address, Site(context, context.flags.get_string("secondary")).address
+    primary = Site(context).address
+    secondary = Site(context, context.flags.get_string("secondary")).address
     if primary_status["mode"] == "secondary":
         raise CommandFailed(
             f"{primary} is a secondary, in the state {primary_status['state']}. -address must name the primary"
@@ -119,7 +123,8 @@ def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str
 
 
 def _unlink_secondary(context: Context) -> int:
-    site, name = Site(context), context.arguments[0]
+    site = Site(context)
+    name = context.arguments[0]
     status = site.read_status()
     if status["mode"] != "primary":
         raise CommandFailed(f"{site.address} is not a primary; its mode is {status['mode']}")

@@ -88,7 +88,8 @@ class Site:
             except CommandFailed as error:
                 if error.status not in _TRANSIENT_STATUSES:
                     raise
-                phase, reason = "it does not respond", str(error)
+                phase = "it does not respond"
+                reason = str(error)
             else:
                 if is_done(data):
                     return data

@@ -21,7 +21,9 @@ def _restore_mount(context: Context) -> int:
     path = context.arguments[0].strip("/")
     if not path:
         raise UsageFailed("The path is empty")
-    error_prefix, is_table, is_confirmed = f"Error restoring {path}/", context.format == "table", flags.get_bool("yes")
+    error_prefix = f"Error restoring {path}/"
+    is_table = context.format == "table"
+    is_confirmed = flags.get_bool("yes")
     body = {"accessor": flags.get_string("accessor"), "to": flags.get_string("to")}
     plan = context.call(error_prefix, "PUT", f"{_API_PATH}/{path}", {**body, "dry_run": True}).data()
     if is_table:

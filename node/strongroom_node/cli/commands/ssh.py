@@ -65,10 +65,8 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
         return print_secret(context, reply.envelope())
     with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as directory:
         certificate = _write_file(directory, "certificate", _get_field(reply, "signed_key"))
-        known_hosts, strict_checking = (
-            context.flags.get_string("user-known-hosts-file"),
-            context.flags.get_string("strict-host-key-checking"),
-        )
+        known_hosts = context.flags.get_string("user-known-hosts-file")
+        strict_checking = context.flags.get_string("strict-host-key-checking")
         if host_ca_mount := context.flags.get_string("host-key-mount-point").strip("/"):
             response = context.call("Error reading the host CA", "GET", f"{host_ca_mount}/config/ca")
             hostnames = context.flags.get_string("host-key-hostnames")

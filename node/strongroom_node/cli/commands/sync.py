@@ -80,7 +80,8 @@ def _change_associations(context: Context, action: str) -> int:
     with ProgressLine(context.streams.stderr) as progress:
         for count, secret in enumerate(secrets):
             progress.show_count("Syncing" if action == "set" else "Removing", count, "secrets", len(secrets))
-            name, path = _format_secret(secret), f"{API_PATH}/{destination}/associations/{action}"
+            name = _format_secret(secret)
+            path = f"{API_PATH}/{destination}/associations/{action}"
             try:
                 response = context.call(
                     f"Error {'adding' if action == 'set' else 'removing'} {name}", "PUT", path, secret

@@ -73,13 +73,15 @@ def _read_destination(context: Context) -> int:
         raise CommandFailed(f"The sync destination {destination} does not exist")
     if context.format != "table":
         return print_value(context, data)
-    details, options = data.pop("connection_details"), data.pop("options")
+    details = data.pop("connection_details")
+    options = data.pop("options")
     tags = ", ".join(f"{key}={value}" for key, value in sorted(options["custom_tags"].items()))
     return print_map(context, data | details | options | {"custom_tags": tags or "none"})
 
 
 def _write_destination(context: Context) -> int:
-    destination, arguments = parse_destination(context.arguments[0]), context.arguments[1:]
+    destination = parse_destination(context.arguments[0])
+    arguments = context.arguments[1:]
     if sum(argument == "-" or argument.endswith("=-") for argument in arguments) > 1:
         raise UsageFailed("Standard input can be read only once; use KEY=@FILE for the other values")
     pairs = [argument.partition("=") for argument in arguments]
@@ -120,8 +122,10 @@ def _read_credential(context: Context, key: str, source: str) -> str:
 
 
 def _delete_destination(context: Context) -> int:
-    destination, flags = parse_destination(context.arguments[0]), context.flags
-    is_purge, keeps_copies = flags.get_bool("purge"), flags.get_bool("keep-copies")
+    destination = parse_destination(context.arguments[0])
+    flags = context.flags
+    is_purge = flags.get_bool("purge")
+    keeps_copies = flags.get_bool("keep-copies")
     if is_purge and keeps_copies:
         raise UsageFailed("-purge and -keep-copies exclude each other")
     total = len(read_associations(context, destination, is_lookup=True))
@@ -143,7 +147,8 @@ def _delete_destination(context: Context) -> int:
 
 def _wait_for_deletion(context: Context, progress: ProgressLine, destination: str, total: int) -> None:
     """Wait until the destination is deleted. Raises CommandFailed if the server cannot delete a copy, or is stalled."""
-    count, changed_at = total, time.monotonic()
+    count = total
+    changed_at = time.monotonic()
     while time.monotonic() < changed_at + STALL_TIMEOUT_SECONDS:
         try:
             entries = read_associations(context, destination)
@@ -156,7 +161,8 @@ def _wait_for_deletion(context: Context, progress: ProgressLine, destination: st
                 f"Copies of {destination} are not deleted yet, and the server retries: {entries[0].get('error')}"
             )
         if len(entries) != count:
-            count, changed_at = len(entries), time.monotonic()
+            count = len(entries)
+            changed_at = time.monotonic()
         progress.show_count("Removing", max(total - count, 0), "secrets", total)
         time.sleep(POLL_INTERVAL_SECONDS)
     raise CommandFailed(

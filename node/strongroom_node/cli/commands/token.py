@@ -28,7 +28,8 @@ def _look_up_token(context: Context) -> int:
 
 
 def _renew_token(context: Context) -> int:
-    error_prefix, increment = "Error renewing token", context.flags.get_int("increment") // SECOND
+    error_prefix = "Error renewing token"
+    increment = context.flags.get_int("increment") // SECOND
     target = context.arguments[0].strip() if context.arguments else None
     if target is None:
         reply = context.call(error_prefix, "PUT", "auth/token/renew-self", {"increment": increment})
@@ -48,8 +49,10 @@ def _renew_token(context: Context) -> int:
 
 def _check_revoke_arguments(context: Context) -> None:
     """Raise UsageFailed if the flags and arguments of `token revoke` conflict."""
-    flags, count = context.flags, len(context.arguments)
-    mode, is_accessor = flags.get_string("mode"), flags.get_bool("accessor")
+    flags = context.flags
+    count = len(context.arguments)
+    mode = flags.get_string("mode")
+    is_accessor = flags.get_bool("accessor")
     if flags.get_bool("self") and count:
         raise UsageFailed(f"Too many arguments with -self (expected 0, got {count})")
     if not flags.get_bool("self") and count != 1:
@@ -65,8 +68,11 @@ def _check_revoke_arguments(context: Context) -> None:
 
 def _revoke_token(context: Context) -> int:
     _check_revoke_arguments(context)
-    flags, arguments = context.flags, [argument.strip() for argument in context.arguments]
-    mode, is_accessor, is_self = flags.get_string("mode"), flags.get_bool("accessor"), flags.get_bool("self")
+    flags = context.flags
+    arguments = [argument.strip() for argument in context.arguments]
+    mode = flags.get_string("mode")
+    is_accessor = flags.get_bool("accessor")
+    is_self = flags.get_bool("self")
     error_prefix = "Error revoking token"
     if is_self:
         context.call(error_prefix, "PUT", "auth/token/revoke-self")

@@ -103,7 +103,8 @@ def _report_growth(context: Context) -> int:
 
 
 def _report_stale(context: Context) -> int:
-    data, limit = _fetch_stale_secrets(context), context.flags.get_int("limit")
+    data = _fetch_stale_secrets(context)
+    limit = context.flags.get_int("limit")
     if context.format != "table":
         print_value(context, data)
     elif data["results"]:
@@ -126,7 +127,9 @@ def _report_stale(context: Context) -> int:
 
 def _fetch_stale_secrets(context: Context) -> dict[str, Any]:
     """Fetch pages until `-limit` results (0: all) have arrived."""
-    limit, results, cursor = context.flags.get_int("limit"), list[dict[str, Any]](), ""
+    limit = context.flags.get_int("limit")
+    results = list[dict[str, Any]]()
+    cursor = ""
     query = {"days": str(context.flags.get_int("days")), "path": "".join(context.arguments)}
     with ProgressLine(context.streams.stderr) as progress:
         while True:

@@ -144,7 +144,8 @@ async def _connect_and_import(context: Context) -> Body:
 
 
 async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServer, progress: ProgressLine) -> None:
-    loop, stop = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    stop = asyncio.Event()
 
     def log(message: str) -> None:
         progress.clear()

@@ -27,7 +27,8 @@ def _print_version(context: Context) -> int:
 def _print_version_history(context: Context) -> int:
     reply = context.call("Error listing version history", "GET", "sys/version-history", query={"list": "true"})
     data = reply.data()
-    keys, info = data.get("keys"), data.get("key_info")
+    keys = data.get("keys")
+    info = data.get("key_info")
     if not isinstance(keys, list) or not isinstance(info, dict):
         context.streams.print_stderr("Invalid response returned from Vault.")
         return SERVER_ERROR

@@ -23,7 +23,8 @@ def is_active_node(client: SyncClient, active_node: str, api_addresses: Mapping[
         return False
     if client.settings.address.startswith("unix:"):
         return _reports_active(client)
-    (hosts, port), (node_hosts, node_port) = _resolve_address(client.settings.address), _resolve_address(own_address)
+    hosts, port = _resolve_address(client.settings.address)
+    node_hosts, node_port = _resolve_address(own_address)
     if port != node_port:
         return False
     is_local = any(ipaddress.ip_address(host).is_loopback for host in hosts)

@@ -243,7 +243,8 @@ class _Printer:
 
     def _skip_comma(self) -> None:
         """Skip the optional comma between items, which may follow comments or be on another line."""
-        start, displaced_count = self._position, len(self._displaced)
+        start = self._position
+        displaced_count = len(self._displaced)
         if self._take_comma():
             return
         self._position = start

@@ -29,7 +29,8 @@ def parse_micros(text: str | None) -> int:
 
 def parse_history(metadata: Body) -> Body:
     """Convert a metadata response to the history that `sys/import/secret` takes. A gap becomes a destroyed version."""
-    current_version, version_metadata = metadata["current_version"], metadata.get("versions") or {}
+    current_version = metadata["current_version"]
+    version_metadata = metadata.get("versions") or {}
     first_version = min(map(int, version_metadata), default=current_version + 1)
     if current_version - first_version >= VERSIONS_MAX:
         raise ItemFailed(f"the secret has more than {VERSIONS_MAX} versions")
@@ -168,10 +169,8 @@ class VersionedSecrets(UnversionedSecrets):
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Send the history with the data that the target lacks. A large history takes several requests."""
         actual = None if target is None else target["history"]
-        desired, target_versions = (
-            build_desired_history(source["history"], actual, _get_now_micros()),
-            index_versions(actual),
-        )
+        desired = build_desired_history(source["history"], actual, _get_now_micros())
+        target_versions = index_versions(actual)
         cas = "" if target is None else target["cas"]
         versions: list[Body] = []
         data_bytes = 0
@@ -181,8 +180,10 @@ class VersionedSecrets(UnversionedSecrets):
                 continue
             if data_bytes > REQUEST_DATA_BYTES_MAX:
                 partial_history = {**desired, "current": number - 1, "versions": desired["versions"][: len(versions)]}
-                cas, data_bytes = await self._write_part(name, partial_history, versions, cas, record_intent), 0
-                versions, target_versions = list(partial_history["versions"]), {}
+                cas = await self._write_part(name, partial_history, versions, cas, record_intent)
+                data_bytes = 0
+                versions = list(partial_history["versions"])
+                target_versions = {}
             text = await self._read_version(name, number, version)
             versions.append({**version, "data": text})
             data_bytes += len(text.encode(errors="replace"))
@@ -212,7 +213,8 @@ class VersionedSecrets(UnversionedSecrets):
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
         """Return the digest of every readable version. One that was just copied is not read from the source again."""
-        digests, now = [], _get_now_micros()
+        digests = []
+        now = _get_now_micros()
         cached_digests = self.migration.copied_digests if server is self.migration.source else {}
         for number, version in index_versions(source["history"]).items():
             if version["destroyed"] or _is_deleted(version, now):

@@ -36,7 +36,8 @@ _UNSUPPORTED_SETTINGS: Final = ("allowed_managed_keys", "delegated_auth_accessor
 async def read_mount_table(server: ReadOnlyServer) -> dict[str, Body]:
     """Return all mounts by their full path. Raises ImportFailed."""
     try:
-        engines, methods = await server.read("sys/mounts") or {}, await server.read("sys/auth") or {}
+        engines = await server.read("sys/mounts") or {}
+        methods = await server.read("sys/auth") or {}
     except ItemFailed as error:
         raise ImportFailed(f"cannot list the mounts of the {error}") from error
     return {**engines, **{f"auth/{path}": entry for path, entry in methods.items()}}

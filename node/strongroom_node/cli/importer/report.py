@@ -54,7 +54,8 @@ def build_report(
             **change_counts,
         }
     for path, outcome in sorted(outcomes.items()):
-        section, counts = _select_section(outcome.status), report["counts"][outcome.kind]
+        section = _select_section(outcome.status)
+        counts = report["counts"][outcome.kind]
         entry = {"path": path, "status": outcome.status.value, "reason": outcome.reason}
         report[section].append(entry | {"location": outcome.location} if section == "pending" else entry)
         counts[section] += 1

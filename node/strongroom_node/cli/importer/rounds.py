@@ -103,7 +103,8 @@ class Round:
                 listings.append((collection, await collection.list_names()))
             except ItemFailed as error:
                 self.outcomes[collection.locate("")] = Outcome(collection.kind, Status.FAILED, str(error))
-        total, visited_count = sum(len(names) for _, names in listings), 0
+        total = sum(len(names) for _, names in listings)
+        visited_count = 0
         for collection, names in listings:
             if names:
                 self.totals[collection.kind] += len(names)
@@ -147,12 +148,15 @@ class Round:
                 _check_name(name)
             status, reason = await self._reconcile(collection, name)
         except NotImportable as error:
-            status, reason = Status.OMITTED, str(error)
+            status = Status.OMITTED
+            reason = str(error)
         except ItemFailed as error:
-            status, reason = Status.FAILED, str(error)
+            status = Status.FAILED
+            reason = str(error)
             self._failed.append((collection, name))
         except (LookupError, TypeError, ValueError) as error:  # the message could repeat a value
-            status, reason = Status.FAILED, f"a response has an unexpected form ({type(error).__name__})"
+            status = Status.FAILED
+            reason = f"a response has an unexpected form ({type(error).__name__})"
         path = collection.locate(name)
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
@@ -166,7 +170,8 @@ class Round:
             self._missing_names.setdefault(collection, set()).add(name)
             return Status.FAILED, "the source lists this name, but returns nothing for it"
         item_state = await self._read(collection, name, source)
-        current, recorded_baseline = self._observe(item_state), self.state.get(collection.key, name)
+        current = self._observe(item_state)
+        recorded_baseline = self.state.get(collection.key, name)
         if recorded_baseline is None and item_state.source is None:
             return Status.EQUAL, ""  # whatever the target has did not come from the source
         is_default = (

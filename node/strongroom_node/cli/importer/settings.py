@@ -163,7 +163,8 @@ class Settings(Collection):
 
     async def _write_fields(self, name: str, source: Body, target: Body | None) -> None:
         """Send an empty field only if it changes something, because not every path accepts it."""
-        fields, body = await self._load_fields(name), {}
+        fields = await self._load_fields(name)
+        body = {}
         for field, value in self._select_fields(name, source, fields).items():
             target_value = (target or {}).get(field)
             if value or isinstance(value, int) or target_value:

@@ -22,14 +22,16 @@ _NEW_MOUNTS: Final = "new mounts"
 
 async def run_round(migration: Migration, import_round: Round) -> None:
     """Visit all collections of the source. Raises ImportFailed."""
-    source_table, target_table = await read_mount_table(migration.source), await read_mount_table(migration.target)
+    source_table = await read_mount_table(migration.source)
+    target_table = await read_mount_table(migration.target)
     if import_round.mode is Mode.COPY:
         for path in source_table.keys() - target_table.keys():
             import_round.state.put(_NEW_MOUNTS, path, Baseline())
     await import_round.visit([Mounts(migration, source_table, target_table)])
     mount_collections: list[Collection] = []
     for path, entry in sorted(source_table.items()):
-        outcome, target_mount = import_round.outcomes.get(path), target_table.get(path)
+        outcome = import_round.outcomes.get(path)
+        target_mount = target_table.get(path)
         is_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
         if path in BUILTIN_PATHS or not (
             is_planned or (target_mount and identify_type(target_mount) == identify_type(entry))
@@ -71,7 +73,8 @@ def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
 
 def _list_collections(migration: Migration, path: str, entry: Body, *, is_mount_new: bool) -> list[Collection]:
     # With the accessor in the key, a mount that was replaced on the source does not cause deletions on the target.
-    mount_type, key = identify_type(entry), f"{path} {entry['accessor']} "
+    mount_type = identify_type(entry)
+    key = f"{path} {entry['accessor']} "
     specs = (catalog.AUTH_SETTINGS if path.startswith("auth/") else catalog.ENGINE_SETTINGS).get(mount_type)
     if specs is None:
         migration.omissions.add((path, f"the contents of a {mount_type} mount: configure it again"))
