@@ -11,6 +11,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
+from support.harness import teardown_timeout
 from support.harness.process_tracker import ProcessTracker
 from support.servers.databases.mariadb import MariaDB, running_mariadb
 from support.servers.databases.postgres import Postgres, running_postgres
@@ -44,6 +45,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(ProcessTracker(config))
+    config.pluginmanager.register(teardown_timeout)
     if config.option.quick:
         settings.load_profile("quick")
 
