@@ -11,8 +11,8 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
-from support.harness import teardown_timeout
-from support.harness.process_tracker import ProcessTracker
+from support.pytest_plugins import teardown_timeout
+from support.pytest_plugins.process_tracker import ProcessTracker
 from support.servers.databases.mariadb import MariaDB, running_mariadb
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.debian import PROGRAMS, fetch
