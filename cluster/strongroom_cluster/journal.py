@@ -308,9 +308,8 @@ class FileJournal:
         """Create the next segment. The file gets its final name only when it is complete and durable."""
         path = segment_path(self._directory, first)
         temporary_path = path.with_suffix(".new")
-        replaces_last = (
-            bool(self._segments) and self._segments[-1].path == path
-        )  # an empty segment that ran out of space
+        # An empty segment that ran out of space.
+        replaces_last = bool(self._segments) and self._segments[-1].path == path
         size = max(self._segment_bytes, HEADER_BYTES + size_bytes)
         try:
             file = os.open(temporary_path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)

@@ -65,9 +65,8 @@ class World:
                 self._in_flight.add(task := asyncio.create_task(self.request(action)))
                 task.add_done_callback(self._in_flight.discard)
             if self.rng.random() < 0.5 and self._in_flight:
-                await asyncio.wait(
-                    self._in_flight
-                )  # otherwise time passes during requests in flight, and some time out
+                # Otherwise time passes during requests in flight, and some time out.
+                await asyncio.wait(self._in_flight)
             self.node.time += self.rng.uniform(0, 2 * DAY / steps)
         for system in self.systems:
             await system.relay.close()
@@ -113,9 +112,8 @@ class World:
             await request(
                 "update", "sys/leases/renew", lease_id=lease_id, increment=self.request_rng.choice([60, 7200])
             )
-            self.expiry_by_lease.pop(
-                lease_id, None
-            )  # it may expire earlier now; `check` still verifies that it has an account
+            # It may expire earlier now; `check` still verifies that it has an account.
+            self.expiry_by_lease.pop(lease_id, None)
         elif action == "revoke" and lease_id:
             del self.expiry_by_lease[lease_id]
             await request("update", "sys/leases/revoke", lease_id=lease_id, sync=self.request_rng.random() < 0.5)

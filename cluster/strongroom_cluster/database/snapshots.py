@@ -33,9 +33,8 @@ class DatabaseSnapshots:
         self._database = database
         self._get_term = get_term
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
-        self._active_uploads: set[int] = (
-            set()
-        )  # IDs of snapshots being written, whose parts `delete_obsolete` must keep
+        # IDs of snapshots being written, whose parts `delete_obsolete` must keep.
+        self._active_uploads: set[int] = set()
 
     async def upload(
         self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], index: int, term: int

@@ -26,9 +26,8 @@ class ReadIndexBatcher:
         else:
             self._readers = [future]
             self._send_handle = loop.call_soon(self._send)
-            self._core.request_read_index(
-                partial(self._resolve_batch, now(), self._readers)
-            )  # may call back immediately
+            # May call back immediately.
+            self._core.request_read_index(partial(self._resolve_batch, now(), self._readers))
         return future
 
     def close_batch(self) -> None:

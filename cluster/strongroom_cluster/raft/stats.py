@@ -38,9 +38,8 @@ class RaftStats:
     leaders_followed: int = 0  # leader changes seen as a follower
     leadership_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
     transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
-    contact_seconds: ObservationRing = field(
-        default_factory=ObservationRing
-    )  # time since each voter responded, sampled every second
+    # Time since each voter responded, sampled every second.
+    contact_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Reads
     read_rounds: int = 0
     reads_rejected: int = 0

@@ -72,9 +72,8 @@ class Lexer:
         self._is_json = is_json
         normalized_text = text.removeprefix("\ufeff").replace("\r\n", "\n")
         if "\r" in normalized_text and "\n" not in normalized_text:
-            normalized_text = normalized_text.replace(
-                "\r", "\n"
-            )  # CR line endings: a comment would run to the end of the input
+            # CR line endings: a comment would run to the end of the input.
+            normalized_text = normalized_text.replace("\r", "\n")
         self.source = Source(normalized_text)
         self._text = self.source.text
         self.offset = self.end = 0

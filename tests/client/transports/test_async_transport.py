@@ -188,7 +188,6 @@ async def test_plaintext_that_follows_the_response_to_connect_is_never_read_as_a
 
     async with LoopbackServer(tunnel) as proxy:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(
-                "strongroom_client.transports.async_transport.READ_BYTES", 64
-            )  # so that one segment outlasts the first read
+            # So that one segment outlasts the first read.
+            patch.setattr("strongroom_client.transports.async_transport.READ_BYTES", 64)
             assert await send(configure(secured, ca, proxy=f"{HOST}:{proxy.port}")) == 200

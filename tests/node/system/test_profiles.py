@@ -20,6 +20,5 @@ async def test_only_one_profile_runs_at_a_time_and_a_canceled_one_stops():
         assert (await node.request("read", "sys/pprof/profile", seconds=1, debug=1)).raw.body.startswith(
             b"samples/count"
         )
-        await (
-            asyncio.get_running_loop().shutdown_default_executor()
-        )  # as at shutdown; this would hang if the canceled profile still ran
+        # As at shutdown; this would hang if the canceled profile still ran.
+        await asyncio.get_running_loop().shutdown_default_executor()

@@ -221,9 +221,8 @@ async def _resolve_alias_names(
         return names[0], ()
     # Users may be able to edit some of their attributes, so a value that looks like a DN could be another user's.
     is_dn = _RDN.match(names[0]) is not None
-    can_see_other_users = settings.discoverdn or _has_bind_account(
-        settings
-    )  # users who search as themselves may see no one else
+    # Users who search as themselves may see no one else.
+    can_see_other_users = settings.discoverdn or _has_bind_account(settings)
     matching_entries = (
         []
         if is_dn or not can_see_other_users

@@ -230,9 +230,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except BadRequest:
             if undecoded_config.root == config.root:
                 raise
-            await _verify_connection(
-                engine.create_database_client(name, undecoded_config)
-            )  # earlier releases ignored disable_escaping
+            # Earlier releases ignored disable_escaping.
+            await _verify_connection(engine.create_database_client(name, undecoded_config))
             may_decode = False
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)

@@ -212,9 +212,8 @@ async def clean_up(engine: GCPSecretsEngine, email: str) -> bool:
             raise run.errors[0]
     with engine.view.transaction() as tx:
         ledger = LEDGERS.get(tx, email) or ledger
-        referencing_records = _find_referencing_records(
-            tx, ledger
-        )  # a record may have stopped using the account in the meantime
+        # A record may have stopped using the account in the meantime.
+        referencing_records = _find_referencing_records(tx, ledger)
         is_clean = not any(find_garbage(ledger, referencing_records))
         LEDGERS.put(
             tx,

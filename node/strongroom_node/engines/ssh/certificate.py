@@ -53,9 +53,8 @@ def sign_certificate(template: SSHCertificateTemplate, ca_key: PrivateKey, algor
     if not isinstance(ca_key, rsa.RSAPrivateKey):
         return _create_builder(template).sign(ca_key).public_bytes().decode() + "\n"
     algorithm = algorithm if algorithm in _HASHES else SIGNATURE_ALGORITHM_DEFAULT
-    certificate_type, body = _encode_unsigned(
-        template, ca_key.public_key()
-    )  # the library's builder supports only SHA-512
+    # The library's builder supports only SHA-512.
+    certificate_type, body = _encode_unsigned(template, ca_key.public_key())
     return _encode_signed(certificate_type, body, algorithm, ca_key.sign(body, padding.PKCS1v15(), _HASHES[algorithm]))
 
 

@@ -62,9 +62,8 @@ async def test_iam_role_is_bound_by_id_name_or_wildcard(mount, aws):
     await write_role(mount, "path", bound_iam_principal_arn=f"{ACCOUNT}:role/apps/*")
     for bound in ("id", "name", "all", "path"):
         assert (await login(mount, session, bound)).display_name == "web"
-    await write_role(
-        mount, "like", bound_iam_principal_arn=f"{ACCOUNT}:role/we*"
-    )  # a wildcard is matched against the full path
+    # A wildcard is matched against the full path.
+    await write_role(mount, "like", bound_iam_principal_arn=f"{ACCOUNT}:role/we*")
     await write_role(mount, "users", bound_iam_principal_arn=f"{ACCOUNT}:user/*")
     await write_role(mount, "others", bound_iam_principal_arn="arn:aws:iam::999999999999:*")
     for bound in ("like", "users", "others"):

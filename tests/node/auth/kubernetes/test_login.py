@@ -262,9 +262,8 @@ async def test_system_cas_are_trusted_if_no_ca_is_configured(mount, tmp_path, mo
     pod_ca.cert_pem.write_to_path(tmp_path / "ca.crt")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.crt"))
     monkeypatch.setattr(client_module, "POD_DIRECTORY", tmp_path)
-    monkeypatch.setattr(
-        client_module, "get_tls_context", web.create_tls_context
-    )  # uncached, so that it reads SSL_CERT_FILE
+    # Uncached, so that it reads SSL_CERT_FILE.
+    monkeypatch.setattr(client_module, "get_tls_context", web.create_tls_context)
     with running_cluster_api(system_ca) as api:
         await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})
         assert (await login(mount, api.token())).alias == "u-1"

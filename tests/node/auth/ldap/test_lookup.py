@@ -181,9 +181,8 @@ async def test_case_variants_share_one_entity(node):
         return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
 
     mount, metadata = node.core.components.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
-    before = await node.core.components.identity.ensure_entity(
-        mount, "ΝΙΚΟΣ", metadata, is_typed=True
-    )  # as an earlier release stored it
+    # As an earlier release stored it.
+    before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", metadata, is_typed=True)
     assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "νικοσ")} == {before}
     assert await entity("νικός") != before
 

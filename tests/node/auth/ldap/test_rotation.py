@@ -73,9 +73,8 @@ async def test_former_active_node_does_not_change_the_password(account, monkeypa
 
 
 async def test_rejected_rotation_changes_nothing(account):
-    await account.configure(
-        binddn=ADMIN, bindpass=ADMIN_PASSWORD
-    )  # the rootdn, which is defined in the server's configuration
+    # The rootdn, which is defined in the server's configuration.
+    await account.configure(binddn=ADMIN, bindpass=ADMIN_PASSWORD)
     with pytest.raises(BadRequest, match="LDAP result code"):
         await account.request("update", "config/rotate-root")
     assert get_passwords(account) == (ADMIN_PASSWORD, "")

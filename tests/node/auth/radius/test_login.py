@@ -59,9 +59,8 @@ async def test_case_variants_share_one_entity(monkeypatch):
             return (await node.request("update", f"auth/radius/login/{name}", "", password="p")).auth.entity_id
 
         mount = node.core.components.mounts.get("auth/radius/")
-        before = await node.core.components.identity.ensure_entity(
-            mount, "ΝΙΚΟΣ", is_typed=True
-        )  # as an earlier release stored it
+        # As an earlier release stored it.
+        before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", is_typed=True)
         assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "Νικος", "νικοσ")} == {before}
         for names in (("Ann", "ann", "ANN"), ("STRAẞE", "straße")):
             assert len({await entity(name) for name in names}) == 1

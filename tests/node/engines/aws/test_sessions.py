@@ -51,9 +51,8 @@ async def test_assumed_role_passes_its_parameters_to_sts_and_is_not_renewable(no
 
 async def test_federation_token_includes_group_policies(node, aws):
     await write_role(node, "federation_token", policy_document=POLICY, policy_arns=READ, iam_groups="people")
-    response = await node.request(
-        "read", "aws/creds/r", role_arn="", role_session_name="", ttl=""
-    )  # generated clients send empty strings
+    # Generated clients send empty strings.
+    response = await node.request("read", "aws/creds/r", role_arn="", role_session_name="", ttl="")
     assert aws.actions == ["ListAttachedGroupPolicies", "ListGroupPolicies", "GetGroupPolicy", "GetFederationToken"]
     call = aws.calls[-1]
     assert len(call["Name"]) == 32

@@ -44,9 +44,8 @@ def forge_share(number):
 async def test_unauthenticated_caller_cannot_block_a_ceremony_of_operators(node, kind):
     start_path, update_path, fields = KINDS[kind]
     await node.request("update", start_path, NO_TOKEN, **fields)
-    nonce = (await node.request("update", start_path, "root", **fields)).data[
-        "nonce"
-    ]  # replaces the unauthenticated attempt
+    # Replaces the unauthenticated attempt.
+    nonce = (await node.request("update", start_path, "root", **fields)).data["nonce"]
     assert (await node.request("read", start_path, NO_TOKEN)).data["nonce"] == nonce
     weak = await node.token("default")
     for token in (NO_TOKEN, "nonsense", weak):

@@ -125,9 +125,8 @@ class MySQLSession:
         create_user_position = next(
             (n for n, command in enumerate(change.commands, 1) if command.startswith("CREATE USER ")), 1
         )
-        await self._run(
-            change, change.statements[:create_user_position]
-        )  # if CREATE USER fails, a user of that name is not ours
+        # If CREATE USER fails, a user of that name is not ours.
+        await self._run(change, change.statements[:create_user_position])
         try:
             await self._run(change, change.statements[create_user_position:])
             await self._restore_idle_timeout()
@@ -370,9 +369,8 @@ def _translate_errors(change: UserChange | None = None, username: str = "") -> I
             error.__cause__ if isinstance(error.__cause__, OSError) else _convert_error(error, change, username)
         )
     except (RuntimeError, AttributeError):
-        translated_error = SystemUnreachable(
-            "the connection was lost"
-        )  # the driver accessed a stream it had already closed
+        # The driver accessed a stream it had already closed.
+        translated_error = SystemUnreachable("the connection was lost")
     if translated_error is not None:
         raise translated_error
 

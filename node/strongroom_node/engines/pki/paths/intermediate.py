@@ -110,9 +110,8 @@ async def _check_intermediate(
     is_verbatim = bool(request.get("use_csr_values", False))
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
     cert_request = parse_certificate_request(request, role, csr, is_verbatim=is_verbatim)
-    cert_request = msgspec.structs.replace(
-        cert_request, user_ids=tuple(request.get("user_ids", ()))
-    )  # as Vault: never the CSR's
+    # As Vault: never the CSR's.
+    cert_request = msgspec.structs.replace(cert_request, user_ids=tuple(request.get("user_ids", ())))
     if is_verbatim:
         cert_request = msgspec.structs.replace(cert_request, names=(), addresses=(), uris=())
     limits = engine.get_validity_limits(signing_issuer.issuer)

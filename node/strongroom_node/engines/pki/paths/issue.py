@@ -211,9 +211,8 @@ async def _issue_certificate(
     else:
         key = csr
     if csr is None or is_expensive(role, cert_request):
-        signing_issuer = resolve_signing_issuer(
-            engine, signing_issuer.issuer_id
-        )  # it may have been revoked in the meantime
+        # It may have been revoked in the meantime.
+        signing_issuer = resolve_signing_issuer(engine, signing_issuer.issuer_id)
     steps = _build_response_data(request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim)
     data, store = await engine.run_steps(signing_issuer.signer.key, steps)
     if store is None and signing_issuer.signer.is_external:
