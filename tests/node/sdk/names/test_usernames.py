@@ -100,7 +100,7 @@ def test_uuid_and_random_are_unique_and_well_formed():
         ("{{ truncate 0 .Type }}", "max length must be > 0 but was 0"),
         ('{{ "zz" | decode_hex }}', "does not take this value"),
         ('{{ printf "%s" }}', "a value for each"),
-        ('{{ printf "%s" .Type .Type }}', "more values"),
+        ('{{ printf "%s" .Type .Type }}', "more arguments"),
         ('{{ printf "%d" .Type }}', "a value for each"),
         ("{{ eq 1 .Type }}", "incompatible types for comparison"),
         ("{{ .Type" + " | hex" * 90 + " }}", "too long"),
