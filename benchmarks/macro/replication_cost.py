@@ -9,6 +9,7 @@ import itertools
 import os
 import shutil
 import tempfile
+import time
 from collections.abc import Sequence
 from contextlib import closing
 from http.client import HTTPConnection
@@ -23,20 +24,21 @@ from benchmarks.macro.callgrind import BURST_REQUESTS, WINDOW_REQUESTS, CountedN
 from benchmarks.macro.peers import TIMEOUT_SECONDS, Peer
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, LinkKeys
+from strongroom_cluster.shipping.session import KeyAgreement, LinkSession
 from strongroom_node.sites import messages
 from strongroom_node.sites.context import hash_keyring
 from strongroom_node.sites.receiver import PULL_INTERVAL_SECONDS
 from strongroom_storage.barrier.keyring import Keyring
+from strongroom_storage.crypto.aead import KEY_BYTES
 
-ADDED_PERCENT_MAX_BY_RATE = {100: 0.0, 500: 20.0, 2000: 20.0}
-"""The target holds from the write rate of the lag benchmark. Below it, the fixed cost of the pulls dominates."""
+ADDED_PERCENT_MAX_BY_RATE = {100: 20.0, 500: 20.0, 2000: 20.0}
 
 LONE_RATE = 100
 """At this rate, most writes are committed one by one."""
 
 
 class ScriptedSecondary:
-    """Enables replication on a node, activates a link, and discards what it pulls."""
+    """Enables replication on a node, activates a link, starts a link session, and discards what it pulls."""
 
     def __init__(self, primary: Peer) -> None:
         primary.request("POST", DR + "primary/enable")
@@ -46,12 +48,16 @@ class ScriptedSecondary:
         self._keys = LinkKeys(os.urandom(KEYS_BYTES))
         self._view = messages.SiteView("bench", "stream-wals", (self._token.timeline,), (), LATEST_FORMAT)
         self._position, self._keyring_hash, self._ticket = self._token.timeline.start, b"", b""
+        self._session: LinkSession | None = None
         self._call(messages.Announce())  # obtains the first ticket
         self._call(messages.Activate(self._token.secret))
+        agreement = KeyAgreement(self._keys.public, self._token.public_keys, os.urandom(KEY_BYTES))
+        response = self._call(messages.Announce(), agreement.key_share)
+        self._session = agreement.derive_client_session(response.key_share, time.monotonic())
 
     def pull(self) -> None:
         """Pull the commands since the previous call. Exits unless there are some, and they reach the log's end."""
-        shipment = self._call(messages.Pull(self._position, self._keyring_hash, may_wait=True))
+        shipment = self._call(messages.Pull(self._position, self._keyring_hash, may_wait=True)).body
         if not (isinstance(shipment, messages.Shipment) and shipment.commands and shipment.is_complete):
             raise SystemExit(f"the primary did not ship its writes: {getattr(shipment, 'reason', shipment)}")
         self._position = shipment.position
@@ -61,14 +67,16 @@ class ScriptedSecondary:
     def close(self) -> None:
         self._connection.close()
 
-    def _call(self, body: messages.RequestBody) -> messages.ResponseBody:
-        request = msgpack.encode(messages.LinkRequest(os.urandom(16), self._ticket, self._view, body))
-        sealed = self._keys.seal(self._token.public_keys, REQUEST, request)
-        self._connection.request("POST", f"/v1/{messages.LINK_PATH}", sealed, {"Content-Type": messages.MEDIA_TYPE})
-        opened = self._keys.open(self._token.public_keys, RESPONSE, self._connection.getresponse().read())
-        response = msgpack.decode(opened, type=messages.LinkResponse)
+    def _call(self, body: messages.RequestBody, key_share: bytes = b"") -> messages.LinkResponse:
+        session, primary_keys = self._session, self._token.public_keys
+        request = msgpack.encode(messages.LinkRequest(os.urandom(16), self._ticket, self._view, body, key_share))
+        message = session.seal(request) if session else self._keys.seal(primary_keys, REQUEST, request)
+        self._connection.request("POST", f"/v1/{messages.LINK_PATH}", message, {"Content-Type": messages.MEDIA_TYPE})
+        encrypted = self._connection.getresponse().read()
+        plaintext = session.open(encrypted) if session else self._keys.open(primary_keys, RESPONSE, encrypted)
+        response = msgpack.decode(plaintext, type=messages.LinkResponse)
         self._ticket = response.ticket
-        return response.body
+        return response
 
 
 def count_writes(node: CountedNode) -> list[Figure]:

@@ -19,6 +19,8 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from strongroom_cluster.errors import ClusterError
 
 VERSION: Final = b"\x01"
+SESSION_VERSION: Final = b"\x02"
+"""The first byte of a message that `session.py` encrypted. Its header starts like that of a signed message."""
 
 _KEY_BYTES: Final = 32
 KEYS_BYTES: Final = 2 * _KEY_BYTES
@@ -45,8 +47,8 @@ class EnvelopeHeader(NamedTuple):
 
 
 def read_header(message: bytes) -> EnvelopeHeader:
-    """Return the header of a message. Raises EnvelopeInvalid."""
-    if len(message) <= _HEADER_BYTES + _SIGNATURE_BYTES or not message.startswith(VERSION):
+    """Return the header of a signed message or a session message. Raises EnvelopeInvalid."""
+    if len(message) <= _HEADER_BYTES or not message.startswith((VERSION, SESSION_VERSION)):
         raise EnvelopeInvalid("this is not a replication message that this version can read")
     return EnvelopeHeader(message[1 : 1 + KEYS_BYTES], message[1 + KEYS_BYTES : _HEADER_BYTES])
 

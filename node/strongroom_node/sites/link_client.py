@@ -2,13 +2,16 @@
 
 import asyncio
 import ssl
+import time
 from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
 from msgspec import msgpack
+from msgspec.structs import replace
 
 from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid
+from strongroom_cluster.shipping.session import KeyAgreement, LinkSession
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context
 from strongroom_node.sites.context import SiteContext, run_by_size
@@ -16,14 +19,17 @@ from strongroom_node.sites.messages import (
     LINK_PATH,
     MEDIA_TYPE,
     RESPONSE_BYTES_MAX,
+    Announce,
     LinkRequest,
     LinkResponse,
+    Pull,
     Rejection,
     RequestBody,
     SiteView,
     UsageReport,
 )
 from strongroom_node.sites.state import Link
+from strongroom_storage.crypto.aead import KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
 
 T = TypeVar("T")
@@ -33,8 +39,11 @@ REQUEST_TIMEOUT_SECONDS: Final = 10.0
 
 NONCE_BYTES: Final = 16
 
-_ATTEMPTS_MAX: Final = 3
-"""The first attempt may only obtain a ticket, and the active node may change before the second."""
+_ATTEMPTS_MAX: Final = 4
+"""One attempt may find the session unknown, one may only obtain a ticket, and the active node may then change."""
+
+_SESSION_REQUESTS: Final = (Pull, Announce)
+"""The requests that use a link session. They must be safe to repeat, because a session's rejection can be forged."""
 
 _REASON_CHARACTERS_MAX: Final = 300
 _HEADERS: Final = {"Content-Type": MEDIA_TYPE, "X-Vault-Request": "true"}
@@ -56,6 +65,7 @@ class LinkClient:
         self._context = context
         self._web = WebClient()
         self._tickets: dict[bytes, bytes] = {}
+        self._sessions: dict[bytes, LinkSession] = {}
         self._tls_contexts: dict[str, ssl.SSLContext] = {}
 
     async def call(
@@ -93,30 +103,60 @@ class LinkClient:
         self._tls_contexts.clear()
         await web.close()
 
+    def drop_sessions(self) -> None:
+        """Forget all link sessions, including those of requests in flight."""
+        self._sessions = {}
+
     async def _exchange(self, link: Link, address: str, body: RequestBody, seconds: float) -> LinkResponse:
-        keys = self._context.load_keys(link.private_keys)
+        """Send a request until it has a valid ticket. After a failure, the next request is signed."""
+        sessions = self._sessions  # `drop_sessions` may replace the attribute meanwhile
+        session = sessions.pop(link.public_keys, None) if isinstance(body, _SESSION_REQUESTS) else None
+        if session is not None and session.is_expired(time.monotonic()):
+            session = None
         ticket = self._tickets.pop(link.public_keys, b"")
         for _ in range(_ATTEMPTS_MAX):
             request = LinkRequest(random_bytes(NONCE_BYTES), ticket, self._context.build_view(), body)
-            plaintext = msgpack.encode(request)
             try:
-                sealed = await run_by_size(len(plaintext), partial(keys.seal, link.peer_keys, REQUEST, plaintext))
-                encrypted_response = await self._post(link, address, sealed, seconds)
-                decrypted = await run_by_size(
-                    len(encrypted_response), partial(keys.open, link.peer_keys, RESPONSE, encrypted_response)
-                )
-                response = _decode_response(decrypted)
-            except (WebFailed, EnvelopeInvalid) as error:
-                raise LinkFailed(f"{address}: {error}") from error
-            except msgspec.DecodeError:
-                raise LinkFailed(f"{address}: the response is malformed") from None
-            if response.nonce != request.nonce:
-                raise LinkFailed(f"{address}: the response belongs to another request")
+                response, session = await self._send(link, address, request, session, seconds)
+            except LinkRejected:
+                if session is None:
+                    raise
+                session = None  # the other site does not know it, so only a signed request gets a meaningful response
+                continue
             ticket = response.ticket
             if not (isinstance(response.body, Rejection) and response.body.needs_ticket):
                 self._tickets[link.public_keys] = ticket
+                if session is not None:
+                    sessions[link.public_keys] = session
                 return response
         raise LinkFailed(f"{address}: the active node keeps changing")
+
+    async def _send(
+        self, link: Link, address: str, request: LinkRequest, session: LinkSession | None, seconds: float
+    ) -> tuple[LinkResponse, LinkSession | None]:
+        """Send a request in a session, or else signed. Return the response, and the session for later requests."""
+        keys = self._context.load_keys(link.private_keys)
+        encrypt = partial(keys.seal, link.peer_keys, REQUEST) if session is None else session.seal
+        decrypt = partial(keys.open, link.peer_keys, RESPONSE) if session is None else session.open
+        agreement = None
+        if session is None and isinstance(request.body, _SESSION_REQUESTS):
+            agreement = KeyAgreement(link.public_keys, link.peer_keys, random_bytes(KEY_BYTES))
+            request = replace(request, key_share=agreement.key_share)
+        plaintext = msgpack.encode(request)
+        try:
+            message = await run_by_size(len(plaintext), partial(encrypt, plaintext))
+            encrypted_response = await self._post(link, address, message, seconds)
+            decrypted = await run_by_size(len(encrypted_response), partial(decrypt, encrypted_response))
+            response = _decode_response(decrypted)
+            if response.nonce != request.nonce:
+                raise LinkFailed(f"{address}: the response belongs to another request")
+            if agreement is not None and response.key_share:  # an older version ignores the offer
+                session = agreement.derive_client_session(response.key_share, time.monotonic())
+        except (WebFailed, EnvelopeInvalid) as error:
+            raise LinkFailed(f"{address}: {error}") from error
+        except msgspec.DecodeError:
+            raise LinkFailed(f"{address}: the response is malformed") from None
+        return response, session
 
     async def _post(self, link: Link, address: str, message: bytes, seconds: float) -> bytes:
         response = await self._web.send_request(

@@ -2,6 +2,7 @@
 
 import hashlib
 import hmac
+import time
 from collections import deque
 from functools import partial
 from typing import Final
@@ -12,7 +13,8 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid, read_header
+from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, SESSION_VERSION, EnvelopeInvalid, read_header
+from strongroom_cluster.shipping.session import KeyAgreement, SessionCache
 from strongroom_node.sdk.errors import BadRequest, RequestTooLarge, Unavailable
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext, run_by_size
@@ -35,6 +37,7 @@ from strongroom_node.sites.messages import (
 )
 from strongroom_node.sites.sender import LogSender
 from strongroom_node.sites.state import Link, Phase
+from strongroom_storage.crypto.aead import KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("replication")
@@ -54,6 +57,7 @@ class LinkServer:
     def __init__(self, context: SiteContext, sender: LogSender) -> None:
         self._context, self._sender = context, sender
         self._tickets: dict[bytes, deque[bytes]] = {}
+        self._sessions = SessionCache()
 
     def find_link(self, message: bytes) -> tuple[Link, bytes]:
         """Return the link that a message names, and its sender's public keys. Raises BadRequest or RequestTooLarge."""
@@ -74,12 +78,23 @@ class LinkServer:
         """Return the encrypted response to an encrypted request. Raises BadRequest if it is not authentic."""
         link, sender = self.find_link(message)
         keys = self._context.load_keys(link.private_keys)
+        sessions = self._sessions  # `drop_sessions` may replace the attribute meanwhile
+        is_signed = not message.startswith(SESSION_VERSION)
         try:
-            request = _decode_request(await run_by_size(len(message), partial(keys.open, sender, REQUEST, message)))
+            session = None if is_signed else sessions.find(link.public_keys, sender, message, time.monotonic())
+            decrypt = partial(keys.open, sender, REQUEST) if session is None else session.open
+            encrypt = partial(keys.seal, sender, RESPONSE) if session is None else session.seal
+            request = _decode_request(await run_by_size(len(message), partial(decrypt, message)))
             body = await self._dispatch_once(link, sender, request)
             view = None if isinstance(body, Rejection) else self._context.build_view()
-            plaintext = msgpack.encode(LinkResponse(request.nonce, self._issue_ticket(link), view, body))
-            return await run_by_size(len(plaintext), partial(keys.seal, sender, RESPONSE, plaintext))
+            key_share = b""
+            # A session must not renew itself. A replayed request, or one before the activation, must not evict one.
+            if request.key_share and is_signed and not isinstance(body, Rejection):
+                agreement = KeyAgreement(link.public_keys, sender, random_bytes(KEY_BYTES))
+                sessions.add(agreement.derive_server_session(request.key_share, time.monotonic()))
+                key_share = agreement.key_share
+            plaintext = msgpack.encode(LinkResponse(request.nonce, self._issue_ticket(link), view, body, key_share))
+            return await run_by_size(len(plaintext), partial(encrypt, plaintext))
         except EnvelopeInvalid as error:
             raise BadRequest(str(error)) from error
         except msgspec.DecodeError:
@@ -90,6 +105,10 @@ class LinkServer:
     def reset(self) -> None:
         """Invalidate all tickets."""
         self._tickets.clear()
+
+    def drop_sessions(self) -> None:
+        """Invalidate all link sessions, including those that requests in flight will start."""
+        self._sessions = SessionCache()
 
     def _issue_ticket(self, link: Link) -> bytes:
         ticket = random_bytes(NONCE_BYTES)

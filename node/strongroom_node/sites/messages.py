@@ -132,21 +132,26 @@ ResponseBody = Shipment | CopyPart | Acknowledgment | Rejection
 
 
 class LinkRequest(SiteMessage, frozen=True):
-    """A request. The response echoes `nonce`. `ticket` is from an earlier response, and is valid only once."""
+    """A request. The response echoes `nonce`. `ticket` is from an earlier response, and is valid only once.
+
+    With `key_share`, a signed request offers to start a link session.
+    """
 
     nonce: bytes
     ticket: bytes
     view: SiteView
     body: RequestBody
+    key_share: bytes = b""
 
 
 class LinkResponse(SiteMessage, frozen=True):
-    """A response, with the ticket for a later request."""
+    """A response, with the ticket for a later request. With `key_share`, it accepts the offer of a link session."""
 
     nonce: bytes
     ticket: bytes
     view: SiteView | None
     body: ResponseBody
+    key_share: bytes = b""
 
 
 class ActivationToken(SiteMessage, frozen=True, array_like=True):

@@ -24,7 +24,7 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("replication")
 
 PULL_INTERVAL_SECONDS: Final = 0.2
-"""The least time between pulls that reach the end of the log. A pull costs the primary as much as eight writes."""
+"""The least time between pulls that reach the end of the log. A pull costs the primary about as much as two writes."""
 
 RETRY_BACKOFF: Final = Backoff(0.1, 2.0)
 

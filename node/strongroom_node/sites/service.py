@@ -112,7 +112,7 @@ class ReplicationService:
         self._sender.close()
 
     async def close(self) -> None:
-        """Drop the connections, link keys and key shares, because the node is being sealed."""
+        """Drop the connections, link keys, link sessions and key shares, because the node is being sealed."""
         self.gate.is_starting = False
         self.operation_tokens.reset()
         self._sender.close()
@@ -120,12 +120,18 @@ class ReplicationService:
         self.context.load_keys.cache_clear()
         await self.client.close()
         self.store.unload()
+        self._drop_link_sessions()
+
+    def _drop_link_sessions(self) -> None:
+        self._server.drop_sessions()
+        self.client.drop_sessions()
 
     def _list_rekey_warnings(self) -> list[str]:
         return [REKEY_WARNING] if self.store.state.active_links else []
 
     def _on_state_changed(self, previous: SiteState) -> None:
         state, context = self.store.state, self.context
+        self._drop_link_sessions()  # no session outlives the link or the role under which it started
         context.history.retain(state.keep_log_bytes if state.is_enabled else 0)
         self._watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
         if state.is_secondary:

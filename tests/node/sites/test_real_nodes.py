@@ -15,11 +15,14 @@ from support.harness.clusters.database_cluster import DatabaseCluster, running_d
 from support.harness.clusters.sites import DR, running_sites
 from support.samples.certificates import SERVER, SampleCA
 from support.servers.conda import find_program
+from support.servers.released import ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, free_port
 
 pytestmark = pytest.mark.integration
 
 NAME, VALUE = "payroll-database", "correct-horse-battery"
+
+RELEASES_WITHOUT_LINK_SESSIONS = {"0.4.0": "11689e01"}
 
 TLS_LISTENER = """
 listener "tcp" {{
@@ -124,6 +127,25 @@ def copy_there_and_back(east, west, count):
         assert list_names(sites, east) == names
         assert [sites.read_status(site)["copies"] for site in (east, west)] == [1, 1]
         assert count_seals() == seals
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", RELEASES_WITHOUT_LINK_SESSIONS.values(), ids=RELEASES_WITHOUT_LINK_SESSIONS)
+def test_release_without_link_sessions_replicates_in_both_directions(tmp_path, commit):
+    try:
+        binary = unpack(tmp_path, commit)
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    east = Cluster(tmp_path / "east", 1, binary=binary)
+    west = Cluster(tmp_path / "west", 1)
+    with running_sites(east, west) as sites:
+        sites.succeed(east, "sys/mounts/kv", {"type": "kv"})
+        sites.link()
+        for primary, secondary, name in ((east, west, "old-to-new"), (west, east, "new-to-old")):
+            write(sites, primary, name)
+            sites.wait_until_current(primary, secondary)
+            assert sites.switch_over(primary, secondary)["exact"]
+        assert list_names(sites, east) == {"old-to-new", "new-to-old"}
 
 
 def test_the_cli_generates_an_operation_token_and_promotes_with_it(tmp_path):
