@@ -30,11 +30,11 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     def advance(self, entries: Sequence[CommittedEntry]) -> "Position":
         """Return the position after the entries that follow this one."""
         end = entries[-1] if entries else CommittedEntry(self.index, self.term, None)
-        write = next((entry for entry in reversed(entries) if entry.command), None)
+        last_write = next((entry for entry in reversed(entries) if entry.command), None)
         return (
             replace(self, index=end.log_index, term=end.term)
-            if write is None
-            else build_position(self.site, end, write)
+            if last_write is None
+            else build_position(self.site, end, last_write)
         )
 
     def matches(self, entry: CommittedEntry) -> bool:

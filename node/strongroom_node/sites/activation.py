@@ -45,7 +45,8 @@ class PeerAccess:
 
 async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: float, access: PeerAccess) -> str:
     """Create a link that waits for a secondary, and return its activation token. Raises BadRequest."""
-    state, now = context.store.read_latest(), context.now()
+    state = context.store.read_latest()
+    now = context.now()
     require_phase(state, {Phase.RUNNING}, "only a primary issues activation tokens")
     if not _SECONDARY_ID.fullmatch(secondary_id):
         raise BadRequest("id must be 1 to 128 letters, digits, dots, dashes or underscores")
@@ -54,7 +55,8 @@ async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: floa
         raise BadRequest(f'the secondary "{secondary_id}" already exists; choose another id, or revoke it first')
     if len(links) >= LINKS_MAX:
         raise BadRequest(f"the limit of {LINKS_MAX} secondaries has been reached; revoke one first")
-    name, secret = str(context.settings.read("cluster")["name"]), random_bytes(_SECRET_BYTES)
+    name = str(context.settings.read("cluster")["name"])
+    secret = random_bytes(_SECRET_BYTES)
     link = replace(
         _create_link(context, secondary_id, name, access),
         secret_hash=hashlib.sha256(secret).digest(),
@@ -82,10 +84,11 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
 
 
 async def enable_secondary(
-    context: SiteContext, client: LinkClient, text: str, access: PeerAccess, *, is_forced: bool
+    context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
 ) -> None:
     """Make this cluster a secondary, whose data a full copy will replace. Raises BadRequest without any change."""
-    token, problem = decode_token(text), "replication is already enabled on this cluster"
+    token = decode_token(encoded_token)
+    problem = "replication is already enabled on this cluster"
     require_phase(context.store.read_latest(), {Phase.DISABLED}, problem)
     require_copy_support(context)
     require_replication_format(context)
@@ -102,10 +105,11 @@ async def enable_secondary(
 
 
 async def update_primary(
-    context: SiteContext, client: LinkClient, text: str, access: PeerAccess, *, is_forced: bool
+    context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
 ) -> None:
     """Follow the primary that issued a token. Raises BadRequest without any change."""
-    token, state = decode_token(text), context.store.read_latest()
+    token = decode_token(encoded_token)
+    state = context.store.read_latest()
     _require_secondary(state)
     require_copy_support(context)
     if token.cluster_id != state.cluster_id:

@@ -118,7 +118,8 @@ class CoreSiteGate(SiteGate):
 
     async def create_operation_token(self) -> str:
         """Create a DR operation token, which replaces the previous one. Raises BadRequest unless on a secondary."""
-        token, state = generate_service_token(), self.store.read_latest()
+        token = generate_service_token()
+        state = self.store.read_latest()
         require_secondary(state)
         expire_time = self._context.now() + OPERATION_TOKEN_TTL_SECONDS
         await self.store.write(
@@ -199,12 +200,12 @@ class CoreSiteGate(SiteGate):
 
     async def _wait_for_token(self, token: str) -> None:
         """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
-        tree, arrived_at = self._context.namespaces, time.monotonic()
+        tree = self._context.namespaces
+        arrived_at = time.monotonic()
         while token and self._context.current_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS:
             token_namespace = tree.store.find_by_suffix(token)
-            if (
-                tree.root if token_namespace is None else tree.open(token_namespace.namespace.id)
-            ).components.tokens.lookup(token) is not None:
+            runtime = tree.root if token_namespace is None else tree.open(token_namespace.namespace.id)
+            if runtime.components.tokens.lookup(token) is not None:
                 return
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 

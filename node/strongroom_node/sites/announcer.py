@@ -35,7 +35,9 @@ class Announcer:
     """Exchanges views with the other sites."""
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
-        self._context, self._store, self._client = context, context.store, client
+        self._context = context
+        self._store = context.store
+        self._client = client
         self._startup_views: list[tuple[Link, SiteView]] = []
 
     @property

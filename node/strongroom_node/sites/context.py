@@ -1,4 +1,4 @@
-"""What all parts of replication use: the node, its site's records, and what it has seen of the other sites."""
+"""The shared dependencies of replication: the node, its site's records, and its last contact with the other sites."""
 
 import asyncio
 import hashlib
@@ -162,10 +162,8 @@ class SiteContext:
     def count_encryptions(self) -> int:
         """Return the uses of the active key since the last call. They count against the limit of the shared key."""
         status = self.barrier.keyring.status()
-        (term, reported_count), self._reported_encryptions = (
-            self._reported_encryptions,
-            (status.term, status.encryptions),
-        )
+        term, reported_count = self._reported_encryptions
+        self._reported_encryptions = (status.term, status.encryptions)
         return status.encryptions - reported_count if term == status.term else 0
 
     def _is_format_readable_by_other_sites(self, number: int) -> bool:

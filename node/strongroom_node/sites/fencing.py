@@ -13,7 +13,7 @@ _log = structlog.get_logger("replication")
 
 
 def is_superseded(state: SiteState, peer: SiteView) -> bool:
-    """Return whether this site still holds its own timeline to be the latest, while another site knows a later one."""
+    """Return whether this site still considers its own timeline the latest, while another site knows a later one."""
     is_origin = state.phase in {Phase.RUNNING, Phase.DEMOTED}
     return is_origin and bool(peer.timelines) and peer.timelines[-1].supersedes(state.timelines[-1])
 

@@ -46,7 +46,8 @@ def require_copy_support(context: SiteContext) -> SnapshotServices:
 
 async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_received: Callable[[], None]) -> None:
     """Download and install a full copy. Installing it restarts the duties, which cancels the caller."""
-    archives, store = require_copy_support(context), context.store
+    archives = require_copy_support(context)
+    store = context.store
 
     async def fill(draft: StageDraft, index: int, thread: IOThread) -> None:
         last_part = await _download(client, link, partial(thread.run, _stage_part, draft, index, SnapshotParser()))
@@ -73,7 +74,8 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
 
 async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], Awaitable[None]]) -> CopyPart:
     """Stage all parts, and return the last."""
-    copy_id, offset = random_bytes(NONCE_BYTES), 0
+    copy_id = random_bytes(NONCE_BYTES)
+    offset = 0
     while True:
         part, _ = await client.call(link, CopyRequest(copy_id, offset), CopyPart, PART_TIMEOUT_SECONDS)
         await stage(part)
@@ -99,7 +101,8 @@ def _reencrypt_local_records(
     barrier: Barrier, keyring: Keyring, index: int, values: dict[bytes, bytes]
 ) -> list[Change]:
     """Return this site's local records, with `values` in place of the stored ones, under the primary's keys."""
-    encoded_index, active = INDEX.pack(index), keyring.active
+    encoded_index = INDEX.pack(index)
+    active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)
     records = {KEYRING_KEY: encoded_index + bytes([FLAGS_ROOT]) + keyring.encrypt(barrier.keys.root_key(), KEYRING_KEY)}
     for prefix in LOCAL_PREFIXES:

@@ -15,7 +15,7 @@ from strongroom_node.sites.state import SiteState, SiteStore
 from strongroom_storage.errors import NotActive, WriteFenced
 
 POLL_INTERVAL_SECONDS: Final = 0.02
-"""How often a request checks whether what it waits for has been replicated."""
+"""How often a request checks whether the write or token that it needs has been replicated."""
 
 
 class SiteGate:

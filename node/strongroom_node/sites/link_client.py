@@ -69,7 +69,7 @@ class LinkClient:
         self._tls_contexts: dict[str, ssl.SSLContext] = {}
 
     async def call(
-        self, link: Link, body: RequestBody, kind: type[T], seconds: float = REQUEST_TIMEOUT_SECONDS
+        self, link: Link, body: RequestBody, response_type: type[T], seconds: float = REQUEST_TIMEOUT_SECONDS
     ) -> tuple[T, SiteView]:
         """Send a request to the first address that responds, and return the response with the other site's view.
 
@@ -88,7 +88,7 @@ class LinkClient:
                 failure = failure if isinstance(failure, LinkRejected) else error
                 continue
             contact.time = self._context.now()
-            if isinstance(response.body, kind) and response.view is not None:
+            if isinstance(response.body, response_type) and response.view is not None:
                 contact.error = ""
                 return response.body, response.view
             failure = LinkRejected(response.body.reason if isinstance(response.body, Rejection) else "wrong response")
@@ -98,7 +98,8 @@ class LinkClient:
 
     async def close(self) -> None:
         """Close the connections. Later requests open new ones."""
-        web, self._web = self._web, WebClient()
+        web = self._web
+        self._web = WebClient()
         self._tickets.clear()
         self._tls_contexts.clear()
         await web.close()

@@ -55,7 +55,8 @@ class LinkServer:
     """The receiving end of all links."""
 
     def __init__(self, context: SiteContext, sender: LogSender) -> None:
-        self._context, self._sender = context, sender
+        self._context = context
+        self._sender = sender
         self._tickets: dict[bytes, deque[bytes]] = {}
         self._sessions = SessionCache()
 
@@ -132,7 +133,8 @@ class LinkServer:
             return Rejection(str(error))
 
     async def _dispatch(self, link: Link, request: LinkRequest) -> ResponseBody:
-        context, body = self._context, request.body
+        context = self._context
+        body = request.body
         context.get_contact(link.id).time = context.now()
         await observe_peer(context, link, request.view)
         if isinstance(body, Pull):

@@ -78,7 +78,9 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
     reserved_keys: defaultdict[str, list[str]] = defaultdict(list)
     async for key, lease_id in iter_yielding(revocations.reservations):
         reserved_keys[lease_id].append(key)
-    index, leases, unrevoked = LeaseIndex(components.scope), _iter_leases(revocations), []
+    index = LeaseIndex(components.scope)
+    leases = _iter_leases(revocations)
+    unrevoked = []
     while page := list(islice(leases, PAGE_SIZE)):
         with index.view.transaction() as tx:
             for lease, account in page:

@@ -71,7 +71,7 @@ class LossReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_encoded(barrier: Barrier) -> bytes:
-    """Return the stored report, or nothing."""
+    """Return the stored report, or b"" if there is none."""
     return b"".join(barrier.read(key) or b"" for key in _PAGE_KEYS)
 
 
@@ -89,10 +89,10 @@ def read(barrier: Barrier) -> LossReport:
 
 
 def build_records(report: LossReport | None) -> dict[bytes, bytes | None]:
-    """Return the records that replace the stored report. One that is too large is cut, and is then not exact."""
+    """Return the records that replace the stored report. One that is too large is truncated, and is then not exact."""
     encoded = b"" if report is None else msgpack.encode(report)
     while report is not None and len(encoded) > _PAGES_MAX * VALUE_BYTES_MAX:
-        report = _halve(report)
+        report = _halve_report(report)
         encoded = msgpack.encode(report)
     return {
         key: encoded[number * VALUE_BYTES_MAX : (number + 1) * VALUE_BYTES_MAX] or None
@@ -100,7 +100,7 @@ def build_records(report: LossReport | None) -> dict[bytes, bytes | None]:
     }
 
 
-def _halve(report: LossReport) -> LossReport:
+def _halve_report(report: LossReport) -> LossReport:
     """Drop half of the changes or, once there are none, of the unrevoked leases, and then of the revocations."""
     if report.changes:
         return replace(report, is_exact=False, changes=report.changes[: len(report.changes) // 2])

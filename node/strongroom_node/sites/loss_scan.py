@@ -40,10 +40,13 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
     try:
-        keys, is_exact = await _read_changed_keys(context, last_surviving), True
+        keys = await _read_changed_keys(context, last_surviving)
+        is_exact = True
     except LogTruncated:
-        keys, is_exact = await _scan_written_keys(context, last_surviving.index), False
-    names, revocations = ObjectNames(context.namespaces), _RevocationCollector(context)
+        keys = await _scan_written_keys(context, last_surviving.index)
+        is_exact = False
+    names = ObjectNames(context.namespaces)
+    revocations = _RevocationCollector(context)
     changes: dict[str, LostChange] = {}
     async for key in iter_yielding(keys):
         is_deleted = context.barrier.backend.get(key) is None
@@ -65,7 +68,8 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
 
 async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> dict[bytes, None]:
     """Return the shared keys of all later commands. Raises LogTruncated."""
-    history, index = context.history, last_surviving.index
+    history = context.history
+    index = last_surviving.index
     if not await context.has_position(last_surviving):
         raise LogTruncated("the log has another entry at the last surviving index")
     keys: dict[bytes, None] = {}
@@ -91,7 +95,8 @@ class _RevocationCollector:
     """Derives the lost revocations and leases from the changed keys below `token/` and `lease/`."""
 
     def __init__(self, context: SiteContext) -> None:
-        self._barrier, self._now = context.barrier, context.now()
+        self._barrier = context.barrier
+        self._now = context.now()
         self._tree = context.namespaces
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
@@ -139,7 +144,8 @@ class _RevocationCollector:
     async def finish(self) -> dict[str, LostRevocations]:
         await self._collect_reservations()
         for revocations in self._revocations.values():
-            deleted, revocations.tokens = revocations.tokens, []
+            deleted = revocations.tokens
+            revocations.tokens = []
             for token in deleted:
                 if DUE_IMMEDIATELY < self._due_times.get(token, 0.0) <= self._now:
                     revocations.expired_tokens.append(token)

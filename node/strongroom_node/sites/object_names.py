@@ -51,8 +51,8 @@ def split_namespace(key: str) -> tuple[str, str]:
     """Return the ID of a key's namespace, and the key within it."""
     if not key.startswith(TENANT_PREFIX):
         return ROOT_ID, key
-    namespace_id, _, rest = key.removeprefix(TENANT_PREFIX).partition("/")
-    return namespace_id, rest
+    namespace_id, _, relative_key = key.removeprefix(TENANT_PREFIX).partition("/")
+    return namespace_id, relative_key
 
 
 class ObjectNames:
@@ -77,9 +77,9 @@ class ObjectNames:
         namespace_id, key = split_namespace(key)
         if key.startswith(NAMESPACES_PREFIX + "id/"):
             return "sys/namespaces/" + self._get_namespace_path(key.rpartition("/")[2]).rstrip("/")
-        directory, _, rest = key.partition("/")
+        directory, _, relative_key = key.partition("/")
         if directory in {"logical", "auth"}:
-            uuid, _, name = rest.partition("/")
+            uuid, _, name = relative_key.partition("/")
             path = _name_mount_record(self._get_mount(namespace_id, uuid), name)
         elif key.startswith(("core/mounts/", "core/auth/")):
             mount = self._get_mount(namespace_id, key.rpartition("/")[2])

@@ -24,7 +24,7 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("replication")
 
 PULL_INTERVAL_SECONDS: Final = 0.2
-"""The least time between pulls that reach the end of the log. A pull costs the primary about as much as two writes."""
+"""The minimum time between pulls that reach the end of the log. A pull costs the primary about two writes."""
 
 RETRY_BACKOFF: Final = Backoff(0.1, 2.0)
 
@@ -44,7 +44,9 @@ class LogReceiver:
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
         self.complete_time = 0.0
         """The primary's time at the last pull that reached the end of its log."""
-        self._context, self._store, self._client = context, context.store, client
+        self._context = context
+        self._store = context.store
+        self._client = client
         self._consecutive_copies = 0
 
     async def run(self) -> None:
@@ -64,11 +66,15 @@ class LogReceiver:
 
     def reset(self) -> None:
         """Start without a delay, because the operator has named a primary."""
-        self._consecutive_copies, self.complete_time, self._context.problem = 0, 0.0, ""
+        self._consecutive_copies = 0
+        self.complete_time = 0.0
+        self._context.problem = ""
 
     async def pull(self, link: Link, *, may_wait: bool, seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
         """Pull and apply one shipment. It is marked as complete only if it was applied. Raises LinkFailed."""
-        context, progress, sent_at = self._context, self._store.read_latest_progress(), time.monotonic()
+        context = self._context
+        progress = self._store.read_latest_progress()
+        sent_at = time.monotonic()
         request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
         shipment, view = await self._client.call(link, request, Shipment, seconds)
         await observe_peer(context, link, view)
@@ -82,14 +88,17 @@ class LogReceiver:
         else:
             await self._stop_streaming(shipment)
         if shipment.is_complete:
-            self.complete_time, self._consecutive_copies, context.problem = shipment.time, 0, ""
+            self.complete_time = shipment.time
+            self._consecutive_copies = 0
+            context.problem = ""
             if shipment.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
                 context.current_at = max(context.current_at, sent_at)
         return shipment
 
     async def _run_iteration(self) -> float:
         """Do the work of the current phase once, and return the delay before the next iteration."""
-        context, state = self._context, self._store.read_latest()
+        context = self._context
+        state = self._store.read_latest()
         if state.needs_report:
             report = await build_loss_report(context, state.surviving)
             state = replace(self._store.read_latest(), needs_report=False, own_report=report.id)
@@ -104,9 +113,9 @@ class LogReceiver:
             return 0.0
         if state.phase is not Phase.STREAMING:
             return PULL_INTERVAL_SECONDS
-        started = time.monotonic()
+        started_at = time.monotonic()
         shipment = await self.pull(state.links[state.upstream], may_wait=True)
-        return max(0.0, started + PULL_INTERVAL_SECONDS - time.monotonic()) if shipment.is_complete else 0.0
+        return max(0.0, started_at + PULL_INTERVAL_SECONDS - time.monotonic()) if shipment.is_complete else 0.0
 
     def _count_copy(self) -> None:
         self._consecutive_copies += 1

@@ -27,12 +27,12 @@ PROBE_TIMEOUT_SECONDS: Final = 2.0
 """How long a forced promotion waits for each address of the primary before it considers that site lost."""
 
 UNFORCED_PROBE_TIMEOUT_SECONDS: Final = 25.0
-"""The same for all addresses together, without `force`. A switchover must not lose writes to a slow primary."""
+"""How long a promotion waits for all addresses together, without `force`. A slow primary must not cause a loss."""
 
 CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
 """How long a promotion pulls from a primary that responds. Clients time out after a minute."""
 
-_SETTLE_SECONDS: Final = 0.005
+_APPLY_POLL_INTERVAL_SECONDS: Final = 0.005
 
 
 def require_phase(state: SiteState, phases: Collection[Phase], problem: str) -> None:
@@ -61,7 +61,7 @@ async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> No
 
 
 async def disable(context: SiteContext, mode: str) -> None:
-    """End replication on a cluster of this mode. The cluster keeps its data, and accepts writes."""
+    """Disable replication on a cluster of this mode. The cluster keeps its data, and accepts writes."""
     state = context.store.read_latest()
     if state.mode != mode:
         raise BadRequest(f"this cluster is not a {mode}; its mode is {state.mode}")
@@ -83,14 +83,18 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
     _require_promotable(context, store.read_latest(), is_forced=is_forced)
     is_exact = await _catch_up(context, client, receiver, is_forced=is_forced)
     while store.is_applying:  # noqa: ASYNC110 -- at most one write, which another task awaits
-        await asyncio.sleep(_SETTLE_SECONDS)
-    state, progress = store.read_latest(), store.read_progress()
+        await asyncio.sleep(_APPLY_POLL_INTERVAL_SECONDS)
+    state = store.read_latest()
+    progress = store.read_progress()
     _require_promotable(context, state, is_forced=is_forced)
     start = context.build_end_position()
     if state.timelines[-1].site == context.site_id:  # it continues its own history
-        fork, last_time, is_exact = start, context.now(), False
+        fork = start
+        last_time = context.now()
+        is_exact = False
     else:
-        fork, last_time = progress.position, max(progress.time, receiver.complete_time)
+        fork = progress.position
+        last_time = max(progress.time, receiver.complete_time)
     timeline = Timeline(max(state.timelines[-1].number, state.superseded_by) + 1, start, fork, is_exact)
     promoted = SiteState(
         phase=Phase.RUNNING,
@@ -141,7 +145,8 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
         raise BadRequest("the primary is still accepting writes; demote it first, or set force=true to fence it")
     if view.timelines and view.timelines[-1].number > state.superseded_by:
         await context.store.write(replace(context.store.read_latest(), superseded_by=view.timelines[-1].number))
-    deadline, problem = time.monotonic() + CATCH_UP_TIMEOUT_SECONDS, "this secondary is still behind"
+    deadline = time.monotonic() + CATCH_UP_TIMEOUT_SECONDS
+    problem = "this secondary is still behind"
     try:
         while context.store.read_latest().phase is Phase.STREAMING and time.monotonic() < deadline:
             shipment = await receiver.pull(link, may_wait=False)

@@ -53,9 +53,12 @@ class LogSender:
 
     async def ship_commands(self, link: Link, pull: Pull) -> Shipment:
         """Return the commands after a position, without their local records. Raises BadRequest."""
-        context, history, position = self._context, self._context.history, pull.position
+        context = self._context
+        history = self._context.history
+        position = pull.position
         phase = await self._confirm_source(link)
-        end, now = history.end.log_index, context.now()
+        end = history.end.log_index
+        now = context.now()
         if position.site != context.site_id:
             return Shipment("truncated", phase=phase)
         context.get_contact(link.id).index = position.index
@@ -105,8 +108,8 @@ class LogSender:
             return CopyPart(data)
         if self._copies.get(link.id) is copy:
             self._close_copy(link.id)
-        last = copy.last_part
-        return CopyPart(data, last.position, last.time, last.keyring, last.timelines)
+        last_part = copy.last_part
+        return CopyPart(data, last_part.position, last_part.time, last_part.keyring, last_part.timelines)
 
     def close(self) -> None:
         """Abort all copies."""
@@ -129,7 +132,8 @@ class LogSender:
 
     def _start_copy(self, copy_id: bytes) -> _Copy:
         context = self._context
-        position, keyring = context.build_end_position(), context.get_keyring().encode()
+        position = context.build_end_position()
+        keyring = context.get_keyring().encode()
         last_part = CopyPart(b"", position, context.now(), keyring, context.store.state.timelines)
         view, index, term = context.node_store.open_read_view()
         records = (record for record in view.items() if is_shared_key(record[0]))

@@ -84,7 +84,8 @@ class ReplicationService:
 
     def on_unsealed(self) -> None:
         """Load the role before any request is handled. A primary holds requests back until `query_other_sites`."""
-        self.context.current_at, self.context.started_time = -math.inf, self.context.now()
+        self.context.current_at = -math.inf
+        self.context.started_time = self.context.now()
         self.store.reload()
         self.gate.set_starting(is_starting=self.store.state.phase is Phase.RUNNING)
 
@@ -130,7 +131,8 @@ class ReplicationService:
         return [REKEY_WARNING] if self.store.state.active_links else []
 
     def _on_state_changed(self, previous: SiteState) -> None:
-        state, context = self.store.state, self.context
+        state = self.store.state
+        context = self.context
         self._drop_link_sessions()  # no session outlives the link or the role under which it started
         context.history.retain(state.keep_log_bytes if state.is_enabled else 0)
         self._watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
@@ -138,7 +140,8 @@ class ReplicationService:
             self._is_secondary.set()
         else:
             self._is_secondary.clear()
-        upstream, previous_upstream = state.links.get(state.upstream), previous.links.get(previous.upstream)
+        upstream = state.links.get(state.upstream)
+        previous_upstream = previous.links.get(previous.upstream)
         if (upstream and upstream.peer_keys) != (previous_upstream and previous_upstream.peer_keys):
             context.current_at = -math.inf
             self.receiver.reset()
@@ -201,7 +204,9 @@ class ReplicationService:
             await asyncio.sleep(STATUS_INTERVAL_SECONDS)
 
     async def _fetch_active_status(self) -> None:
-        context, gateway, sent_at = self.context, self.context.cluster.gateway, time.monotonic()
+        context = self.context
+        gateway = self.context.cluster.gateway
+        sent_at = time.monotonic()
         if gateway is None or self._lifecycle.is_active:
             return
         with suppress(RequestError, StorageError, TimeoutError):
@@ -211,4 +216,5 @@ class ReplicationService:
             if response.status == 200:
                 active = msgpack.decode(response.body, type=ActiveStatus)
                 context.current_at = max(context.current_at, sent_at - active.lag_seconds)
-                context.problem, context.contacts = active.problem, active.contacts
+                context.problem = active.problem
+                context.contacts = active.contacts

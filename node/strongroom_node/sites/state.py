@@ -163,7 +163,8 @@ class SiteStore:
         except RootKeyInvalid:
             return  # the node serves nothing until it has the new root key
         stored = barrier.read(SITE_STATE_KEY)
-        previous, self.state = self.state, _DISABLED if stored is None else _decode_state(stored)
+        previous = self.state
+        self.state = _DISABLED if stored is None else _decode_state(stored)
         self._generation = generation
         self._update_fence()
         if self.state != previous:
@@ -172,7 +173,8 @@ class SiteStore:
 
     def reload(self) -> None:
         """Read the state again after an unseal, or after the store was replaced."""
-        self._generation, self._is_frozen = -1, False
+        self._generation = -1
+        self._is_frozen = False
         self.refresh()
 
     def unload(self) -> None:

@@ -35,7 +35,8 @@ def build_status(context: SiteContext) -> dict[str, Any]:
             "known_secondaries": sorted(state.links),
             "secondaries": [_describe_link(context, state.links[name]) for name in sorted(state.links)],
         }
-    upstream, lag = state.links.get(state.upstream), context.lag_seconds
+    upstream = state.links.get(state.upstream)
+    lag = context.lag_seconds
     return status | {
         "last_remote_wal": context.store.read_progress().position.index,
         "secondary_id": "" if upstream is None else upstream.own_id,
@@ -68,7 +69,8 @@ def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
     if not state.is_secondary:
         yield MetricReading("replication.wal.last_dr_wal", context.node_store.applied_index)
         return
-    progress, lag = context.store.read_progress(), context.lag_seconds
+    progress = context.store.read_progress()
+    lag = context.lag_seconds
     yield MetricReading("replication.fsm.last_remote_wal", progress.position.index)
     # After a restart during an outage no pull has returned, and an alert must still fire: compare the clocks.
     reference_time = progress.time or context.started_time
