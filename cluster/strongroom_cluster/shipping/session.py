@@ -111,8 +111,11 @@ class SessionCache:
         self._sessions.setdefault(session.link_keys, deque(maxlen=SESSIONS_PER_LINK_MAX)).appendleft(session)
 
     def find(self, own_keys: bytes, peer_keys: bytes, message: bytes, now: float) -> LinkSession:
-        """Return the unexpired session of a link that a message names. Raises EnvelopeInvalid."""
-        for session in self._sessions.get((own_keys, peer_keys), ()):
-            if session.is_named_by(message) and not session.is_expired(now):
+        """Evict a link's expired sessions, and return the session that a message names. Raises EnvelopeInvalid."""
+        sessions = self._sessions.get((own_keys, peer_keys), deque())
+        while sessions and sessions[-1].is_expired(now):  # they expire in the order of their creation
+            sessions.pop()
+        for session in sessions:
+            if session.is_named_by(message):
                 return session
         raise EnvelopeInvalid("the link session is unknown or has expired")

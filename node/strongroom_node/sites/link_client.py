@@ -19,10 +19,9 @@ from strongroom_node.sites.messages import (
     LINK_PATH,
     MEDIA_TYPE,
     RESPONSE_BYTES_MAX,
-    Announce,
+    SESSION_REQUESTS,
     LinkRequest,
     LinkResponse,
-    Pull,
     Rejection,
     RequestBody,
     SiteView,
@@ -41,9 +40,6 @@ NONCE_BYTES: Final = 16
 
 _ATTEMPTS_MAX: Final = 4
 """One attempt may find the session unknown, one may only obtain a ticket, and the active node may then change."""
-
-_SESSION_REQUESTS: Final = (Pull, Announce)
-"""The requests that use a link session. They must be safe to repeat, because a session's rejection can be forged."""
 
 _REASON_CHARACTERS_MAX: Final = 300
 _HEADERS: Final = {"Content-Type": MEDIA_TYPE, "X-Vault-Request": "true"}
@@ -111,7 +107,7 @@ class LinkClient:
     async def _exchange(self, link: Link, address: str, body: RequestBody, seconds: float) -> LinkResponse:
         """Send a request until it has a valid ticket. After a failure, the next request is signed."""
         sessions = self._sessions  # `drop_sessions` may replace the attribute meanwhile
-        session = sessions.pop(link.public_keys, None) if isinstance(body, _SESSION_REQUESTS) else None
+        session = sessions.pop(link.public_keys, None) if isinstance(body, SESSION_REQUESTS) else None
         if session is not None and session.is_expired(time.monotonic()):
             session = None
         ticket = self._tickets.pop(link.public_keys, b"")
@@ -140,7 +136,7 @@ class LinkClient:
         encrypt = partial(keys.seal, link.peer_keys, REQUEST) if session is None else session.seal
         decrypt = partial(keys.open, link.peer_keys, RESPONSE) if session is None else session.open
         agreement = None
-        if session is None and isinstance(request.body, _SESSION_REQUESTS):
+        if session is None and isinstance(request.body, SESSION_REQUESTS):
             agreement = KeyAgreement(link.public_keys, link.peer_keys, random_bytes(KEY_BYTES))
             request = replace(request, key_share=agreement.key_share)
         plaintext = msgpack.encode(request)

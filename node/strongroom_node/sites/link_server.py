@@ -22,6 +22,7 @@ from strongroom_node.sites.fencing import observe_peer
 from strongroom_node.sites.link_client import NONCE_BYTES
 from strongroom_node.sites.messages import (
     REQUEST_BYTES_MAX,
+    SESSION_REQUESTS,
     Acknowledgment,
     Activate,
     Announce,
@@ -86,6 +87,8 @@ class LinkServer:
             decrypt = partial(keys.open, sender, REQUEST) if session is None else session.open
             encrypt = partial(keys.seal, sender, RESPONSE) if session is None else session.seal
             request = _decode_request(await run_by_size(len(message), partial(decrypt, message)))
+            if not is_signed and not isinstance(request.body, SESSION_REQUESTS):
+                raise BadRequest("this request must be signed")
             body = await self._dispatch_once(link, sender, request)
             view = None if isinstance(body, Rejection) else self._context.build_view()
             key_share = b""

@@ -130,6 +130,12 @@ class Rejection(SiteMessage, frozen=True, tag="rejected"):
 RequestBody = Activate | Announce | Pull | CopyRequest | LossQuery | UsageReport
 ResponseBody = Shipment | CopyPart | Acknowledgment | Rejection
 
+SESSION_REQUESTS: Final = (Pull, Announce)
+"""The requests that may use a link session. They must be safe to repeat, because a session's rejection can be forged.
+
+A repeated pull counts its encryptions twice, which only rotates the barrier key earlier.
+"""
+
 
 class LinkRequest(SiteMessage, frozen=True):
     """A request. The response echoes `nonce`. `ticket` is from an earlier response, and is valid only once.

@@ -12,7 +12,7 @@ from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import CommittedEntry
 from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
 from strongroom_cluster.snapshots.stream import ReadView, stream_snapshot
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_node.sites.context import SiteContext, hash_keyring
 from strongroom_node.sites.messages import CopyPart, CopyRequest, Pull, Shipment
 from strongroom_node.sites.state import Link, Phase
@@ -122,6 +122,8 @@ class LogSender:
         return self._require_source(link)
 
     def _require_source(self, link: Link) -> Phase:
+        if self._context.store.is_unloaded:
+            raise Sealed
         state = self._context.store.state
         current = state.links.get(link.id)
         if current is None or current.peer_keys != link.peer_keys:  # it must not get the key that revocation adds

@@ -119,9 +119,11 @@ class ReplicationService:
         self._sender.close()
         self._server.reset()
         self.context.load_keys.cache_clear()
-        await self.client.close()
-        self.store.unload()
-        self._drop_link_sessions()
+        try:
+            await self.client.close()
+        finally:
+            self.store.unload()
+            self._drop_link_sessions()
 
     def _drop_link_sessions(self) -> None:
         self._server.drop_sessions()

@@ -148,6 +148,8 @@ class SiteStore:
         """The applied state, as of the last `refresh` while unsealed."""
         self.on_changed: list[Callable[[SiteState], None]] = []
         """Called with the previous state."""
+        self.is_unloaded = False
+        """Whether `state` lacks its links because the node was sealed."""
         self._generation = -1
         self._demotions_in_flight = 0
         self._is_frozen = False
@@ -175,11 +177,13 @@ class SiteStore:
         """Read the state again after an unseal, or after the store was replaced."""
         self._generation = -1
         self._is_frozen = False
+        self.is_unloaded = False
         self.refresh()
 
     def unload(self) -> None:
         """Drop the link keys, because the node is being sealed. The role stays in force until `reload`."""
         self.state = replace(self.state, links={})
+        self.is_unloaded = True
 
     def read_latest(self) -> SiteState:
         """Return the state including writes in flight. Pass a change of it to `write` without awaiting in between."""

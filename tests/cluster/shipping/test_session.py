@@ -2,6 +2,7 @@
 
 import hmac
 import os
+import weakref
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
@@ -96,3 +97,14 @@ def test_full_cache_evicts_only_the_oldest_session_of_the_same_link():
     assert cache.find(SERVER, CLIENT, sessions[1][0].seal(b""), NOW) is sessions[1][1]
     with pytest.raises(EnvelopeInvalid):
         cache.find(SERVER, CLIENT, sessions[0][0].seal(b""), NOW)
+
+
+def test_lookup_evicts_the_keys_of_expired_sessions():
+    client, server = start_session()
+    cache = SessionCache()
+    cache.add(server)
+    reference = weakref.ref(server)
+    del server
+    with pytest.raises(EnvelopeInvalid):
+        cache.find(SERVER, CLIENT, client.seal(b""), NOW + SESSION_TTL_SECONDS)
+    assert reference() is None

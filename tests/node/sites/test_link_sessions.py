@@ -11,13 +11,14 @@ from strongroom_cluster.shipping import session as session_module
 from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, SESSION_VERSION, LinkKeys
 from strongroom_cluster.shipping.session import KeyAgreement
 from strongroom_cluster.shipping.timelines import Position, Timeline
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_node.sites import link_server
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.messages import (
     Acknowledgment,
     Activate,
     Announce,
+    CopyRequest,
     LinkRequest,
     LinkResponse,
     LossQuery,
@@ -163,6 +164,22 @@ async def test_replayed_response_in_a_session_is_rejected_and_ends_the_session(p
         with pytest.raises(LinkFailed, match="belongs to another request"):
             await peer.call(Announce())
     assert "session" not in await peer.call(Announce())
+
+
+async def test_full_copy_cannot_be_requested_in_a_session(peer):
+    with pytest.raises(BadRequest, match="must be signed"):
+        await peer.send(CopyRequest(b"id", 0), await peer.start_session())
+
+
+async def test_pull_that_waits_while_the_primary_is_sealed_is_not_reported_as_revoked(pair, peer, monkeypatch):
+    east = pair.east
+
+    async def seal(*_arguments):
+        await east.core.replication.close()
+
+    monkeypatch.setattr(east.store.history, "wait_for_entry", seal)
+    with pytest.raises(Sealed):
+        await peer.send(Pull(east.core.replication.context.build_end_position(), b"", may_wait=True))
 
 
 async def test_session_cannot_start_another_session(peer):
