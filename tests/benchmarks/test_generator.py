@@ -82,14 +82,14 @@ def test_requests_are_distributed_over_the_connections(connections):
         assert sum(map(len, shares)) == len(requests)
 
 
-def test_pass_number_replaces_the_placeholder_without_changing_the_length():
+def test_iteration_number_replaces_the_placeholder_without_changing_the_request_length():
     request = json.dumps({"cas": generator.PASS_PLACEHOLDER}).encode()
     first, second, third = itertools.islice(cycle_requests([request, b"x", request]), 0, 7, 3)
     assert [json.loads(text)["cas"] for text in (first, second, third)] == [0, 1, 2]
     assert len(first) == len(request)
 
 
-def test_percentiles_are_microseconds():
+def test_latency_percentiles_are_computed_in_microseconds():
     assert compute_percentiles([number / 1000 for number in range(1000, 0, -1)]) == {
         "p50": 501000,
         "p99": 991000,

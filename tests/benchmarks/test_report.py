@@ -38,7 +38,7 @@ def test_comparison_with_each_peer_includes_the_production_configuration():
     assert "| encrypt, production | 100 | 500 | 5.0x |" in page["Comparison with OpenBao"]
 
 
-def test_a_run_without_vault_does_not_mention_it():
+def test_report_does_not_mention_vault_if_vault_was_not_benchmarked():
     assert "Vault" not in str(render(compare=build_comparison(has_vault=False)))
     assert "Vault" not in str(build_summary(build_comparison(has_vault=False)))
 
@@ -60,7 +60,7 @@ def test_section_measured_at_another_commit_shows_that_commit():
     assert "commit aaaaaaa" in render(compare=build_comparison(), move=move)["Moving"]
 
 
-def test_the_headline_of_the_readme_is_replaced():
+def test_generated_throughput_table_in_the_readme_is_replaced():
     first = replace_generated_part(README.read_text(), tabulate_throughput(build_comparison()))
     second = replace_generated_part(first, tabulate_throughput(build_comparison(has_vault=False)))
     assert "| `kv-read` | 10,000 | 2,000 | 1,000 |\n" in first

@@ -13,7 +13,7 @@ def test_sizing_model_matches_the_latest_measurement():
         assert 0.75 < estimate_request_us(load) / costs[workload] < 1.35, workload
 
 
-def test_requirements_do_not_decrease_with_more_load():
+def test_estimated_hardware_requirements_do_not_decrease_with_more_load():
     before = estimate_requirements(Load(reads=1))
     for factor in (10, 100, 1000, 10_000):
         after = estimate_requirements(Load(reads=factor, writes=factor / 10, secrets=factor * 100))

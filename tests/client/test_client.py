@@ -79,7 +79,7 @@ class TestUnreliableNetwork:
         assert unknown & history.keys()
         assert unknown - history.keys()
 
-    async def test_cas_resolves_every_write_with_an_unknown_outcome(self, server, root, path):
+    async def test_cas_writes_are_applied_exactly_once_over_an_unreliable_connection(self, server, root, path):
         async with connect_unreliably(server) as client:
             versions = [(await client.write(path, {"n": number}, cas=number)).version for number in range(60)]
         assert versions == list(range(1, 61))
@@ -102,7 +102,7 @@ async def test_cas_write_with_an_unknown_outcome_is_rejected_only_if_another_wri
             await client.write("kv/a", {"n": "ours"}, cas=1)
 
 
-async def test_a_mount_is_looked_up_once_until_it_is_upgraded(scripted):
+async def test_mount_lookup_is_cached_until_the_mount_is_upgraded_to_kv2(scripted):
     scripted.script("sys/internal/ui/mounts/team/kv/a", respond(body={"data": {"path": "kv/", "type": "kv"}}), KV2)
     scripted.script("team/kv/a", *[respond(body={"data": {"n": 1}})] * 3, fail(404))
     scripted.script("team/kv/data/a", respond(body={"data": {"data": {"n": 2}}}))

@@ -29,7 +29,7 @@ def test_decoding_error_names_the_cause_and_the_line(content: bytes, reason: str
 
 
 @given(st.binary(max_size=40))
-def test_value_is_decoded_losslessly_or_rejected(content: bytes) -> None:
+def test_value_is_decoded_losslessly_if_it_is_utf8_and_rejected_otherwise(content: bytes) -> None:
     try:
         content.decode()
     except UnicodeDecodeError:

@@ -43,7 +43,7 @@ def test_text_that_utf8_cannot_encode_is_rejected(body: dict[str, object], name:
     assert str(refused.value).startswith(f'The value of "{name}" is not UTF-8 and would be changed')
 
 
-def test_unencodable_query_is_rejected_like_a_body() -> None:
+def test_query_value_that_utf8_cannot_encode_is_rejected() -> None:
     with pytest.raises(ContentInvalid, match='"a" is not UTF-8'):
         encode_query({"a": "\udcff"})
 

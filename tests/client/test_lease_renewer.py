@@ -53,7 +53,7 @@ async def test_a_nonrenewable_lease_is_replaced_at_the_threshold(scripted, sessi
     assert not scripted.requests
 
 
-async def test_a_new_login_replaces_the_lease(scripted, session, clock, start):
+async def test_lease_renewer_requests_a_new_lease_after_a_new_login(scripted, session, clock, start):
     scripted.script("auth/approle/login", respond(body={"auth": {"client_token": "new"}}))
     session.tokens = TokenRenewer(session, approle("role"))
     task = start(LeaseRenewer(session, "db/1", 90, is_renewable=True).run())

@@ -61,7 +61,7 @@ async def test_a_write_that_times_out_has_an_unknown_outcome(scripted):
 
 
 @pytest.mark.parametrize(("status", "kind"), [(400, RequestRejected), (403, RequestRejected), (404, NotFound)])
-async def test_a_rejection_is_final_and_has_the_servers_messages(scripted, client, status, kind):
+async def test_client_error_status_is_not_retried_and_raises_with_the_servers_messages(scripted, client, status, kind):
     scripted.script("a", fail(status, "first\n\tline", "second"))
     with pytest.raises(kind) as failure:
         await client.request("GET", "a")

@@ -89,7 +89,9 @@ async def test_watcher_keeps_its_indexes_across_an_outage_and_reports_no_spuriou
 
 
 @pytest.mark.parametrize("status", [403, 404, 405])
-async def test_a_server_without_a_watch_is_polled_until_the_next_login(scripted, session, clock, start, status):
+async def test_watcher_polls_until_the_next_login_if_the_watch_endpoint_is_unavailable(
+    scripted, session, clock, start, status
+):
     scripted.script("auth/approle/login", *(respond(body={"auth": {"client_token": name}}) for name in "ab"))
     scripted.script("auth/token/lookup-self", respond())
     scripted.script(WATCH, fail(status), result({"a": 1, "b": 1}), hang)

@@ -92,7 +92,9 @@ def test_dead_nodes_are_removed_only_with_cleanup_enabled() -> None:
         [build_voter("a"), build_voter("b"), build_voter("c", 60)],  # not dead yet
     ],
 )
-def test_dead_voter_is_not_removed_if_that_is_unsafe_or_too_early(others: list[PeerStatus]) -> None:
+def test_voter_is_not_removed_before_the_dead_threshold_or_if_too_few_healthy_voters_remain(
+    others: list[PeerStatus],
+) -> None:
     peers = [LEADER, *others]
     assert choose_membership_change(peers, build_health(*peers), CLEANUP_CONFIG, 0.0) is None
 

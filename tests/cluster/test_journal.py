@@ -190,7 +190,7 @@ def test_corrupt_or_missing_middle_segment_is_detected(tmp_path: Path) -> None:
         FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
 
 
-def test_trusted_segments_are_checked_when_replayed(tmp_path: Path) -> None:
+def test_corruption_below_the_trusted_index_is_detected_on_replay(tmp_path: Path) -> None:
     data = [os.urandom(1500) for _ in range(6)]
     write(tmp_path, data).close()
     first = list_segments(tmp_path)[0]
@@ -397,5 +397,5 @@ def test_enospc_from_fsync_is_not_treated_as_a_full_disk(tmp_path: Path) -> None
 
 
 @given(st.lists(st.one_of(st.binary(max_size=3), st.sampled_from([1, 16383, 16384, 16385]).map(bytes))).map(b"".join))
-def test_written_bytes_exclude_only_the_trailing_zeros(buffer: bytes) -> None:
+def test_count_written_bytes_excludes_only_trailing_zeros(buffer: bytes) -> None:
     assert record.count_written_bytes(buffer) == len(buffer.rstrip(b"\x00"))

@@ -55,7 +55,7 @@ def test_request_tag_is_not_stored() -> None:
     assert list(signed.backend.open_read_view().items()) == list(plain.backend.open_read_view().items())
 
 
-def test_node_that_skipped_entries_reports_no_trace_result() -> None:
+def test_write_trace_has_no_result_after_a_snapshot_is_installed() -> None:
     machine = StateMachine(InmemBackend())
     machine.traces.start_trace("a", 1)
     machine.reload()  # another node's state was installed

@@ -200,7 +200,7 @@ def as_development(cluster: Cluster) -> None:
     cluster.root(first, "POST", "sys/mounts/secret", secret)
 
 
-def test_every_known_difference_names_a_replayed_area() -> None:
+def test_every_known_difference_belongs_to_an_existing_conformance_area() -> None:
     scenarios = {**known("Every server"), **known("A standby"), **known("In a namespace")}
     assert scenarios
     strangers = [scenario for scenario in scenarios if scenario.partition("/")[0] not in AREAS]

@@ -122,7 +122,9 @@ class TestOpenBao(ImportSuite):
         assert "replaced on the source" in list_paths(importer.run("-yes"), "kept")["secret/"]
         assert target.get("secret/data/a")["data"] == {"k": MARKED}
 
-    def test_a_standby_of_a_tls_cluster_is_both_a_target_and_a_source(self, source, target, tmp_path_factory):
+    def test_standby_of_a_tls_cluster_works_as_import_target_and_as_import_source(
+        self, source, target, tmp_path_factory
+    ):
         fill_kv(source)
         fill_auth(source)
         entity = fill_identity(source)

@@ -19,7 +19,7 @@ class SingleNode(Cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("binary", [BINARY, BAO], ids=["strongroom", "openbao"])
-def test_stanzas_configure_the_server_and_recovery_keys_are_created_later(tmp_path, binary):
+def test_initialize_stanzas_configure_the_server_and_recovery_keys_can_be_generated_afterwards(tmp_path, binary):
     (tmp_path / "number").write_text("42")
     stanzas = AUDIT.replace("FILE", f"{tmp_path}/audit.log") + ADMINISTRATOR
     stanzas += COMPUTED_VALUES.replace("NUMBER_FILE", f"{tmp_path}/number")

@@ -256,7 +256,7 @@ def test_snapshot_from_before_a_rekey_needs_force_and_the_old_shares(cluster: KV
     cluster.eventually(lambda: all(node.get("rekeyed") == {"value": "before"} for node in cluster), "all have it")
 
 
-def test_restore_replaces_a_different_key_with_the_same_term(cluster: KVCluster) -> None:
+def test_restore_replaces_a_barrier_key_that_has_the_same_term_as_the_key_in_the_snapshot(cluster: KVCluster) -> None:
     """Two rotations from the same snapshot create different keys with the same term."""
     leader = cluster.leader()
     leader.put("term", value="base")

@@ -69,7 +69,7 @@ def test_all_destinations_hold_the_latest_values_after_an_outage_and_a_failover(
         assert not any(stores["azure-kv"].settings["client_secret"] in node.log for node in cluster)
 
 
-def test_a_secondary_sends_nothing_until_its_promotion_and_then_replaces_a_lost_value(tmp_path):
+def test_secondary_syncs_only_after_its_promotion_and_overwrites_an_unreplicated_value(tmp_path):
     path = "sys/sync/destinations/azure-kv/main"
     with running_stores_for_servers(["azure-kv"]) as (environment, stores):
         store = stores["azure-kv"]

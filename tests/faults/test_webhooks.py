@@ -43,7 +43,7 @@ async def test_every_event_arrives_in_order_after_an_outage_and_a_failover(tmp_p
         await asyncio.to_thread(run, receiver)
 
 
-async def test_secondary_sends_nothing_until_its_promotion_and_then_continues_the_queue(tmp_path):
+async def test_secondary_delivers_queued_webhook_events_only_after_its_promotion(tmp_path):
     def run(receiver):
         east, west = (Cluster(tmp_path / name, 1, environment=PATIENT) for name in ("east", "west"))
         with running_sites(east, west) as sites:

@@ -66,7 +66,7 @@ async def test_registration_works_over_a_unix_socket_with_a_token_file(consul, n
     wait_until(lambda: not consul.call("GET", f"catalog/service/{name}")[1])
 
 
-async def test_a_service_that_the_agent_lost_is_registered_again(either_consul, name):
+async def test_service_is_registered_again_after_it_is_deregistered_from_the_consul_agent(either_consul, name):
     settings = {"address": either_consul.address, "token": ADMIN_TOKEN, "service": name}
     registration = create_registration("consul", settings, PLACE, {})
     await registration.publish(ACTIVE)

@@ -186,7 +186,7 @@ async def test_creation_fails_if_its_write_concern_is_not_met(node):
     assert "write concern" in str(await node.expect_error("read", "database/creds/app"))
 
 
-async def test_no_user_changes_on_hold(node, mongodb):
+async def test_no_mongodb_user_changes_during_the_takeover_hold(node, mongodb):
     lease = await node.request("read", "database/creds/app")
     before = mongodb.list_users()
     assert ("creds/app", "read") in await try_everything_on_hold(node, "database/", [lease])

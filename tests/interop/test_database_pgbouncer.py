@@ -50,7 +50,7 @@ def run_sql(postgres: Postgres):
     return lambda statement, *account: fetch_rows(postgres, statement, *account)
 
 
-async def test_a_rotation_that_an_outage_interrupted_completes(node, run_sql, user, postgres, pooler):
+async def test_static_role_rotation_succeeds_when_retried_after_an_outage(node, run_sql, user, postgres, pooler):
     await node.request("update", "database/static-roles/app", db_name="pg", username=user, rotation_period="1h")
     first = await read_credentials(node)
     postgres.stop()

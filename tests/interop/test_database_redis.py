@@ -45,7 +45,7 @@ async def node(redis, monkeypatch):
         yield running
 
 
-async def test_a_user_has_exactly_its_rules_until_its_lease_is_revoked(node, redis):
+async def test_redis_user_has_exactly_the_acl_rules_of_its_role_until_its_lease_is_revoked(node, redis):
     lease = await node.request("read", "database/creds/app")
     assert lease.data["username"].startswith("V_TOKEN_APP_")
     assert await redis.execute("SET", "orders:1", "x", **lease.data) == "OK"

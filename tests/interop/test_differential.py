@@ -14,7 +14,7 @@ TIMEOUT_SECONDS = 900
 
 @pytest.mark.timeout(TIMEOUT_SECONDS + 60)
 @pytest.mark.parametrize("area", areas.NAMES)
-def test_area_has_only_the_expected_differences(area):
+def test_config_and_role_paths_have_only_the_expected_differences_from_vault(area):
     command = [sys.executable, "-m", "support.suites.differential", area]
     result = subprocess.run(
         command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False

@@ -103,7 +103,7 @@ class TestSoftHSM(ExternalKeySuite):
 
 
 @pytest.mark.slow
-def test_workers_of_standbys_and_of_a_secondary_sign_through_a_failover(hsm, tmp_path):
+def test_workers_sign_with_an_external_key_on_every_node_and_after_a_failover(hsm, tmp_path):
     options = {
         "extra": f'pkcs11_libraries {{\n  softhsm = "{hsm.softhsm.library}"\n}}\n',
         "binary": write_workers_only_command(tmp_path),

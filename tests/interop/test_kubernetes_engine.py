@@ -59,7 +59,7 @@ async def test_missing_permission_is_reported_by_name_and_leaves_no_objects(node
     assert list(list_objects(cluster, namespace)) == ["serviceaccounts/weak"]
 
 
-def test_next_active_node_revokes_the_credentials_that_a_killed_one_issued(cluster, namespace, config, tmp_path):
+def test_credentials_are_revoked_after_the_active_node_that_issued_them_is_killed(cluster, namespace, config, tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as nodes:
         leader, standby = nodes.leader(), nodes.standbys()[0]
         client = hvac.Client(standby.address, nodes.token)

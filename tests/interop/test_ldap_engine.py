@@ -33,7 +33,7 @@ resource "vault_ldap_secret_backend" "this" {
 """
 
 
-async def test_the_next_active_node_revokes_the_credentials_that_a_killed_one_issued(slapd, tmp_path):
+async def test_ldap_credentials_are_revoked_after_the_active_node_that_issued_them_is_killed(slapd, tmp_path):
     tree = await create_managed_tree(slapd)
     with running_cluster(tmp_path, environment=PATIENT) as nodes:
         leader, standby = nodes.leader(), nodes.standbys()[0]

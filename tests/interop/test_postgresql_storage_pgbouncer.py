@@ -16,7 +16,7 @@ from cluster.database.test_store import *  # noqa: F403
 from cluster.postgresql.conftest import database_server
 from cluster.postgresql.test_database import (
     test_queries_never_call_a_function_or_operator_that_shadows_pg_catalog,
-    test_response_with_a_warning_is_treated_as_unreachable,
+    test_query_that_returns_a_warning_raises_database_unreachable,
 )
 from node.storages.test_database import test_three_nodes_on_one_database_replicate_back_up_and_fail_over
 from support.servers.databases.pgbouncer import PgBouncer, running_pgbouncer

@@ -64,7 +64,7 @@ resource "vault_identity_group" "this" {
 """
 
 
-def test_untidy_configuration_gives_an_empty_plan_and_removed_policies_are_deleted(tmp_path):
+def test_plan_is_empty_after_applying_removed_omitted_and_unnormalized_values(tmp_path):
     (tmp_path / "main.tf").write_text(CONFIGURATION)
     with create_offline_environment() as offline, running_dev(offline) as server:
         terraform = Terraform.initialize(

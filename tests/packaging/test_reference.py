@@ -85,7 +85,7 @@ def test_handwritten_pages_name_every_setting_of_the_seals_and_audit_devices() -
         assert not {name for name in names if not re.search(rf"\b{name}\b", text)}, page
 
 
-def test_defaults_that_descriptions_state_are_those_of_the_code() -> None:
+def test_documented_defaults_match_the_code() -> None:
     lockout = LockoutRule()
     phrases = [
         (CONSUL_PARAMETERS["address"], f"`{create_consul_agent({}, {}).base.removeprefix('http://')}` by default"),

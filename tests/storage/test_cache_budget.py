@@ -17,7 +17,7 @@ def test_tenant_that_exceeds_its_share_evicts_only_its_own_entries():
     assert list(cache) == ["root", "b", 48, 49]
 
 
-def test_entry_larger_than_the_share_is_its_tenants_only_entry():
+def test_entry_larger_than_the_tenant_limit_evicts_all_other_entries_of_its_tenant():
     budget, cache = CacheBudget(400), {}
     for key, size, tenant in (("b", 10, "b"), ("small", 10, "a"), ("huge", 9000, "a")):
         budget.put(cache, key, None, size, tenant)
@@ -27,7 +27,7 @@ def test_entry_larger_than_the_share_is_its_tenants_only_entry():
 
 
 @given(st.lists(st.tuples(st.sampled_from(TENANTS), st.integers(0, 5), st.integers(1, 100)), max_size=60))
-def test_limits_hold_and_no_tenant_evicts_an_entry_of_root(insertions):
+def test_cache_stays_within_its_limits_and_no_tenant_evicts_a_root_namespace_entry(insertions):
     budget, caches = CacheBudget(400), {tenant: {} for tenant in TENANTS}
     for tenant, key, size in insertions:
         root_before = dict(caches[""])

@@ -67,7 +67,7 @@ def test_any_character_round_trips_in_user_password_and_dbname(user, password, d
         assert parse_parameters(replace_passwords(text, "{{password}}")) == {**expected, "password": "{{password}}"}
 
 
-def test_every_password_is_replaced():
+def test_replace_passwords_masks_every_password_in_a_connection_string():
     assert replace_passwords("postgres://a:a@a/a?pass%77ord=b&x=a", "*") == "postgres://a:*@a/a?pass%77ord=*&x=a"
     assert replace_passwords("password='a b' user=a password=c", "*") == "password=* user=a password=*"
 

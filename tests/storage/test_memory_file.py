@@ -9,7 +9,7 @@ import pytest
 from strongroom_storage.memory_file import check_memory_files, create_memory_file, expose_as_file
 
 
-def test_content_is_readable_only_inside_the_block(monkeypatch):
+def test_memory_file_is_readable_only_inside_the_with_block(monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
     with expose_as_file(b"key") as path:
         assert Path(path).read_bytes() == b"key"

@@ -61,7 +61,7 @@ async def test_overlong_path_is_rejected(vault: Any) -> None:
             attempt("k" * 65536)
 
 
-async def test_checked_objects_are_decoded_once_for_each_change(vault: Any) -> None:
+async def test_get_checked_decodes_a_record_again_only_after_it_changes(vault: Any) -> None:
     view = vault.barrier.view("m/")
     decoded = []
 
@@ -237,7 +237,7 @@ async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
 @pytest.mark.parametrize(
     ("method", "arguments"), [("size_of", ()), ("count", ()), ("list_changes", (None,)), ("table", (bytes, {}))]
 )
-async def test_sizes_counts_and_changes_are_not_readable_while_sealed(
+async def test_size_count_and_change_queries_raise_while_the_barrier_is_sealed(
     vault: Any, method: str, arguments: tuple
 ) -> None:
     vault.barrier.seal()
@@ -245,7 +245,7 @@ async def test_sizes_counts_and_changes_are_not_readable_while_sealed(
         getattr(vault.barrier.root_view, method)("a", *arguments)
 
 
-async def test_table_and_changes_do_not_trust_record_indexes_after_the_store_is_replaced(vault: Any) -> None:
+async def test_table_and_list_changes_detect_a_changed_record_with_the_same_index_after_a_restore(vault: Any) -> None:
     view = vault.barrier.root_view
     await vault.put("t/k", b"restored")
     restored = vault.records()

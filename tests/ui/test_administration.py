@@ -56,11 +56,11 @@ def confirm(tab, action, name):
     tab.click(action)
 
 
-def test_charts_draw_a_hostile_name_as_text_and_have_their_values_as_a_table(tab):
+def test_charts_escape_html_in_names_and_list_their_values_in_a_table(tab):
     assert tab.page.evaluate(DRAW_CHARTS, HOSTILE) == [[], [HOSTILE] * 3, ["–", "1,234"] * 2, False]
 
 
-def test_a_denial_is_found_in_usage_and_audit_and_its_hostile_path_stays_text(admin, clouds, tmp_path):
+def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, clouds, tmp_path):
     api, page = clouds[0], admin.page
     with tempfile.TemporaryDirectory() as directory:  # a dev server may write below it
         admin.go("sys/audit-find")

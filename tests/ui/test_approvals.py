@@ -50,7 +50,7 @@ def test_write_that_is_declined_withdrawn_or_denied_does_not_run_and_keeps_the_e
     tab.go("")  # discard the edit
 
 
-def test_leaving_a_page_that_awaits_approval_withdraws_its_request_and_a_preview_requests_none(tab, api):
+def test_preview_creates_no_approval_request_and_leaving_the_page_withdraws_a_pending_request(tab, api):
     group = create_control_group(api, '"read"')
     approver = API(api.address, group.approver)
     tab.switch_token(group.requester)

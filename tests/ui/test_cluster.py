@@ -37,7 +37,7 @@ def watch_failover(open_tab, cluster, summary, **options):
     return tab, leader
 
 
-def test_the_page_follows_a_failover_and_three_browsers_unseal_the_old_leader(open_tab, cluster):
+def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(open_tab, cluster):
     watcher, node = watch_failover(open_tab, cluster, "Healthy: 1 of 3 nodes can fail", bypass_csp=True)
     watcher.expect_text("2 of 3 nodes healthy, no node can fail")
     watcher.check_accessibility()
@@ -63,7 +63,7 @@ def test_the_page_follows_a_failover_and_three_browsers_unseal_the_old_leader(op
 
 
 @pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
-def test_the_page_follows_a_failover_with_postgresql(open_tab, tmp_path):
+def test_cluster_page_shows_a_failover_with_postgresql(open_tab, tmp_path):
     with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
         tab, _ = watch_failover(open_tab, nodes, "Healthy: 2 of 3 nodes can fail")
         tab.expect_text("1 of 3 nodes can fail")

@@ -264,7 +264,7 @@ def test_a_list_sorts_by_a_column_and_deletes_only_the_selected_items(tab, api):
     assert api.send("LIST", f"{mount}/keys")[1]["data"]["keys"] == ["a", "c"]
 
 
-def test_a_chosen_file_fills_its_field(tab, api):
+def test_file_chooser_loads_a_text_file_into_its_form_field(tab, api):
     mount, certificate = unique("machines"), ITEMS["auth/cert"][1]["certificate"]
     api.write(f"sys/auth/{mount}", type="cert")
     tab.go(f"auth/{mount}/certs/{{name}}")

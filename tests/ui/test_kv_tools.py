@@ -95,7 +95,7 @@ def test_selected_secrets_are_moved_only_after_the_plan_is_confirmed(tab, api):
     assert [name for name in ("a", "c", "new/a", "new/sub/b") if not api.read(f"{mount}/data/{name}")] == ["a"]
 
 
-def test_deleted_secrets_are_restored_from_the_trash_and_by_undo_to_a_time(tab, api):
+def test_deleted_secrets_are_restored_from_the_trash_and_by_a_point_in_time_rollback(tab, api):
     mount = api.mount("kv-v2")
     api.write_many([f"{mount}/data/{name}" for name in ("a", "sub/b")], data={"k": "v"})
     created = datetime.now(UTC).timestamp()

@@ -130,7 +130,7 @@ def test_leases_that_a_deny_rule_hides_are_counted(tab, api):
     tab.expect_text("A deny rule in your policies hides")
 
 
-def test_only_unreplaced_certificates_of_permitted_mounts_are_listed(tab, api):
+def test_certificates_page_omits_superseded_certificates_and_forbidden_mounts(tab, api):
     mount = api.mount("pki")
     api.write(f"{mount}/root/generate/internal", common_name="CA", key_type="ec", ttl="700h")
     api.write(f"{mount}/roles/any", allow_any_name=True, key_type="ec")

@@ -117,7 +117,7 @@ def test_application_logs_in_without_the_agent_with_the_commands_on_the_page(tab
     assert (tmp_path / "unwrapped-id").stat().st_mode & 0o777 == 0o600
 
 
-def test_revoking_the_tokens_of_a_person_includes_later_logins_and_no_other_people(tab, api):
+def test_revoke_all_includes_tokens_issued_after_the_page_loaded_but_no_tokens_of_other_entities(tab, api):
     name = unique("leaver")
     entity, first_token = create_person(api, name, 'path "a" { capabilities = ["read"] }')
     _, other_token = create_person(api, unique("colleague"), 'path "a" { capabilities = ["read"] }')
@@ -175,7 +175,7 @@ def test_person_and_group_are_edited_and_deleted_after_their_effect_is_shown(tab
     assert api.read(f"identity/entity/id/{entity}") is api.read(f"auth/userpass/users/{name}") is None
 
 
-def test_multi_step_job_and_its_rollback_stay_in_their_namespace_when_another_one_is_opened(tab, api):
+def test_wizard_and_its_rollback_use_the_original_namespace_after_a_namespace_switch(tab, api):
     first, second, held = api.create_namespace(), api.create_namespace(), []
     for client in (first, second):
         client.write("sys/auth/approle", type="approle")

@@ -53,7 +53,7 @@ def test_failed_setup_restores_the_settings_of_the_mount(tab, api):
     assert (api.read(f"sys/mounts/{mount}/tune"), api.read(f"{mount}/config/urls")) == before
 
 
-def test_parsed_fields_equal_those_of_the_certificate(tab, api):
+def test_x509_parser_of_the_ui_returns_the_fields_of_the_certificate(tab, api):
     mount = unique("pki")
     root = create_root(api, mount, organization="Käse AG")["data"]
     api.write(f"{mount}/roles/any", allow_any_name=True, allowed_uri_sans="*", key_type="rsa", client_flag=False)
@@ -74,7 +74,7 @@ def test_parsed_fields_equal_those_of_the_certificate(tab, api):
     expect(tab.page.get_by_role("button", name="Revoke")).to_have_count(0)
 
 
-def test_token_that_may_only_issue_reaches_its_role_and_cannot_revoke(tab, api):
+def test_issue_only_token_can_issue_a_certificate_and_sees_no_revoke_button(tab, api):
     mount = unique("pki")
     create_root(api, mount)
     api.write(f"{mount}/roles/web", allow_any_name=True, key_type="ec")

@@ -31,7 +31,7 @@ def start_node(browser, open_tab, tmp_path):
         yield start
 
 
-def test_downloaded_shares_unseal_a_new_node_after_a_reset(start_node):
+def test_downloaded_shares_unseal_a_new_node_after_the_unseal_progress_is_reset(start_node):
     tab, cluster = start_node(SHAMIR)
     tab.fill("Key shares", "3")
     tab.fill("Threshold", "2")

@@ -244,7 +244,7 @@ async def test_record_indexes_are_capped_at_the_restore_index(stage):
 
 
 @pytest.mark.parametrize("rotates", [False, True])
-async def test_records_of_the_current_cluster_are_carried_over(stage, rotates):
+async def test_raft_records_of_the_current_cluster_override_those_of_the_archive(stage, rotates):
     store = await create_store(rotates=rotates)
     await put(store, "core/raft/nodes/old", b"gone")
     await put(store, "core/raft/authorities", b"archive's")
@@ -258,7 +258,7 @@ async def test_records_of_the_current_cluster_are_carried_over(stage, rotates):
     assert view.index_of("nodes/new") == 1000
 
 
-async def test_no_records_are_carried_over_with_another_root_key(stage):
+async def test_current_raft_records_do_not_override_an_archive_with_another_root_key(stage):
     store = await create_store(root=OTHER_ROOT)
     await put(store, "core/raft/nodes/old", b"gone")
     await put(store, "core/raft/authorities", b"archive's")

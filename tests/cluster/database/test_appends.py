@@ -63,7 +63,7 @@ async def test_leader_with_a_full_disk_steps_down_and_catches_up_once_space_is_f
     assert not harness.failures
 
 
-async def test_append_queue_stopped_before_it_runs_exits():
+async def test_append_queue_exits_if_it_was_stopped_before_it_started():
     appends = AppendQueue(SimpleNamespace(term=1), None, None, None, None)
     appends.clear_stop()
     appends.stop()

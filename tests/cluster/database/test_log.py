@@ -86,7 +86,7 @@ async def test_leadership_is_confirmed_only_if_it_lasts_until_the_last_entry_is_
     assert await log._verify_leadership() == index
 
 
-async def test_node_campaigns_only_while_it_is_allowed_to_and_every_condition_holds():
+async def test_node_campaigns_only_if_campaigning_is_enabled_and_every_campaign_condition_holds():
     log = create_log(FakeDatabase(), SimpleNamespace(first_term=0, term=0))
     log.add_campaign_condition(lambda: True)
     assert not log._may_campaign()

@@ -163,7 +163,9 @@ async def test_deleted_local_copy_is_rebuilt(harness: DatabaseHarness, tmp_path)
     assert store.backend.get(b"k")[9:] == b"v"
 
 
-async def test_database_that_lost_entries_is_rejected_with_advice(harness: DatabaseHarness, tmp_path):
+async def test_startup_fails_with_recovery_instructions_if_the_database_lost_applied_entries(
+    harness: DatabaseHarness, tmp_path
+):
     await harness.start("a")
     index = await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.stop("a")

@@ -38,7 +38,7 @@ async def test_a_failed_login_is_logged_without_the_password(harness: DatabaseHa
     assert "hunter2" not in f"{logs} {raised.value}"
 
 
-async def test_the_database_is_created_and_then_needs_no_create_privilege(harness: DatabaseHarness, database_server):
+async def test_create_privilege_is_needed_only_until_the_database_is_created(harness: DatabaseHarness, database_server):
     user, password = uuid4().hex, "p\N{EURO SIGN} @/x"
     database_server.sql(
         f"CREATE USER '{user}'@'%' IDENTIFIED BY '{password}'",
@@ -152,7 +152,7 @@ def build_greeting(plugin: bytes) -> bytes:
     ],
     ids=["no-tls", "cleartext", "http", "truncated"],
 )
-async def test_credentials_are_not_sent_to_an_unsuitable_server(tmp_path, greeting, has_ca, error, reason):
+async def test_credentials_are_not_sent_to_an_insecure_or_non_mysql_server(tmp_path, greeting, has_ca, error, reason):
     (tmp_path / "ca").write_text(SampleCA(now=time.time()).pem)
     received = asyncio.get_running_loop().create_future()
 

@@ -78,7 +78,7 @@ async def test_former_leader_cannot_modify_the_tables(sessions):
     assert await new.delete_orphaned_parts(new_term, [2])
 
 
-async def test_leadership_can_be_acquired_once_the_session_of_its_term_closes(sessions, monkeypatch):
+async def test_leadership_can_be_acquired_once_the_database_session_of_the_leader_closes(sessions, monkeypatch):
     monkeypatch.setattr(session_module, "LEASE_SECONDS", 3600)
     old, new = sessions
     term = await old.take_leadership(0, "a:1")

@@ -194,7 +194,7 @@ def test_replay_cache_of_solved_challenges_is_bounded(challenger: JoinChallenger
     assert len(challenger._solved_challenges) == 1
 
 
-def test_wiped_challenger_issues_and_verifies_nothing(challenger: JoinChallenger) -> None:
+def test_challenger_issues_no_challenge_and_accepts_no_proof_after_its_key_is_wiped(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, CANDIDATE)
     challenger.wipe()
@@ -290,7 +290,7 @@ def build_peer_statuses(*silences: float) -> list[PeerStatus]:
         ((6.0, 0.1, 30.0, 30.0), "no quorum without it"),
     ],
 )
-def test_wiped_node_replaces_its_old_voter_only_if_that_is_unresponsive_and_a_quorum_remains(
+def test_wiped_node_can_rejoin_only_if_the_voter_with_its_id_is_unresponsive_and_a_quorum_remains(
     silences: tuple[float, ...], reason: str
 ) -> None:
     peers = build_peer_statuses(*silences)

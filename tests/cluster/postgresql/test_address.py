@@ -60,7 +60,7 @@ def test_missing_parameters_come_from_the_service_file_then_from_the_environment
         ("sslrootcert=system&ssl_min_protocol_version=1.3", "a TLS version is one of"),
     ],
 )
-def test_unsupported_requirement_is_reported(query, message):
+def test_unsupported_or_invalid_security_parameter_is_rejected(query, message):
     with pytest.raises(ConnectionURLInvalid, match=message):
         parse(f"postgres://db/app?{query}")
 

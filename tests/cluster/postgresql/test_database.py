@@ -79,7 +79,7 @@ async def test_a_password_may_contain_an_at_sign(postgres):
     await asyncio.sleep(0)  # let the transport close
 
 
-async def test_response_with_a_warning_is_treated_as_unreachable(postgres: Postgres):
+async def test_query_that_returns_a_warning_raises_database_unreachable(postgres: Postgres):
     """PostgreSQL warns when no standby has a commit, and a role or database may be configured to suppress warnings."""
     address = parse_connection_url(f"{postgres.url}&client_min_messages=error")
     session = await connect(address, address.servers[0], "test")

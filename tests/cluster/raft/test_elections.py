@@ -66,7 +66,7 @@ def test_candidate_needs_a_majority_of_distinct_voters_in_its_term(voters) -> No
 
 
 @pytest.mark.parametrize("voters", [4, 5])
-def test_election_starts_only_after_a_majority_of_voters_grants_this_pre_vote(voters) -> None:
+def test_election_starts_only_after_a_majority_of_voters_grants_the_current_pre_vote(voters) -> None:
     paused = PausedCluster(voters, learners=1)
     candidate, term = start_pre_vote(paused), paused.term
     first, second = paused.followers[1:3]

@@ -41,7 +41,7 @@ async def test_proposal_is_abandoned_after_the_commit_timeout() -> None:
     assert (abandoned, stats.undecided) == ([2], 1)
 
 
-async def test_own_stalls_do_not_count_toward_the_commit_timeout() -> None:
+async def test_stall_time_of_the_leader_does_not_count_toward_the_commit_timeout() -> None:
     stalls = SimpleNamespace(own_stall_seconds=100.0)
     proposals, (waiting,), _, _ = create_proposals(1, stalls)
     stalls.own_stall_seconds += 12

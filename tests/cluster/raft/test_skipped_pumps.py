@@ -20,7 +20,7 @@ def propose(leader):
 
 
 @pytest.mark.parametrize(("is_acknowledged", "is_woken"), [(False, False), (True, True)])
-def test_leader_is_woken_by_its_sync_only_if_that_completes_a_quorum(is_acknowledged, is_woken):
+def test_leader_is_woken_only_by_a_journal_sync_that_completes_a_quorum(is_acknowledged, is_woken):
     cluster = PausedCluster()
     index = propose(cluster.leader)
     if is_acknowledged:

@@ -53,7 +53,7 @@ def test_missing_library_global_or_another_version_prevents_startup() -> None:
     require_private_names()
 
 
-def test_private_library_names_are_used_in_one_module_and_all_checked() -> None:
+def test_private_pysyncobj_names_are_used_in_one_module_and_checked_at_startup() -> None:
     import re
     from pathlib import Path
 

@@ -503,7 +503,7 @@ async def test_connections_under_a_retired_ca_are_reestablished(monkeypatch) -> 
     await dialed.shut_down()
 
 
-def test_both_cas_are_trusted_during_rotation_and_renewal_is_due_in_time() -> None:
+def test_both_cas_are_trusted_during_rotation_and_certificate_renewal_is_due_before_expiry() -> None:
     now = time.time()
     new_ca = generate_ca(now)
     old_node = issue_node_certificate(CA, "n1", now, other_ca=new_ca.certificate)

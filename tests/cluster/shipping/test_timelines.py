@@ -25,7 +25,7 @@ def test_exactly_one_of_two_different_timelines_supersedes_the_other(one, other)
     assert one.supersedes(other) + other.supersedes(one) == (one != other)
 
 
-def test_position_matches_only_its_own_entry():
+def test_position_does_not_match_an_entry_with_another_term_or_content():
     position = build_position("a", CommittedEntry(7, 2, b"one"), CommittedEntry(7, 2, b"one"))
     assert position.matches(CommittedEntry(7, 2, b"one"))
     assert position.matches(CommittedEntry(7, 2, None))

@@ -82,7 +82,7 @@ async def test_stall_that_holds_the_interpreter_lock_is_reported(pair):
 
 
 @pytest.mark.parametrize("reason", ["no role", "silent sender", "silent receiver"])
-async def test_no_stall_notice_arrives_without_a_stall_term_or_during_a_silence_drill(pair, reason):
+async def test_no_stall_notice_arrives_from_a_node_without_a_raft_role_or_during_a_silence_drill(pair, reason):
     sender, receiver = pair
     if reason == "no role":
         sender.stall_term = 0
@@ -140,7 +140,7 @@ async def test_notice_that_arrives_in_parts_is_reassembled(pair):
     writer.transport.abort()
 
 
-async def test_older_node_logs_no_rejection_of_a_reporter(pair):
+async def test_older_node_does_not_log_a_stall_reporter_connection_as_rejected(pair):
     sender, _ = pair
     links = []
 
@@ -156,7 +156,7 @@ async def test_older_node_logs_no_rejection_of_a_reporter(pair):
     assert older.rejection_log.count == 0
 
 
-async def test_paused_process_is_not_reported(pair):
+async def test_no_stall_notice_is_sent_while_the_process_is_stopped_by_sigstop(pair):
     _, receiver = pair
 
     class StalledPulse:

@@ -74,7 +74,7 @@ def encode_public_key(private_key):
     return key.public_bytes(PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-def test_catalog_has_versions_and_pins(server, tmp_path):
+def test_plugin_versions_can_be_registered_pinned_and_deleted(server, tmp_path):
     entry, pin = "sys/plugins/catalog/database/versioned", "sys/plugins/pins/database/versioned"
     assert register(server, "versioned", version="1.9", args=["a,b"]) == {}
     register(server, "versioned", env=["REPORTED_VERSION=v1.10.0"])

@@ -50,7 +50,7 @@ def principals(source):
 
 
 @pytest.mark.parametrize("role", ["ann", "team", "web"])
-def test_principal_logs_in_and_renews_while_the_role_binds_it(server, principals, role):
+def test_iam_principal_logs_in_and_renews_only_while_its_arn_is_bound_to_the_role(server, principals, role):
     reads, logins, tokens = principals
     assert_carried(server, {path: data for path, data in reads.items() if "role/" not in path or role in path})
     assert try_login(server, "auth/iam/login", role=role, **sign_login_request(logins[role])) != 200

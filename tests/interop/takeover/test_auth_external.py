@@ -81,7 +81,7 @@ def test_jwt_logs_in_only_with_the_bound_claims(server, jwts):
         assert try_login(server, "auth/ci/login", jwt=provider.sign(**{"team": "ops", "groups": []} | wrong)) == 400
 
 
-def test_oidc_login_uses_the_carried_client_secret(server, jwts):
+def test_oidc_login_works_with_the_same_client_secret_after_the_takeover(server, jwts):
     if server.is_reference:
         pytest.skip("the test provider rejects Vault's encoding of this client secret")
     anonymous = server.with_token("")

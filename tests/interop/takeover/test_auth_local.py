@@ -38,7 +38,7 @@ def moved_method(source):
     retry(lambda: source.get("auth/moved/users/ann"))
 
 
-def test_password_of_a_moved_auth_method_works(server, moved_method):
+def test_userpass_login_on_a_remounted_auth_method_works_after_the_takeover(server, moved_method):
     assert try_login(server, "auth/moved/login/ann", password="secret") == 200
 
 
@@ -93,7 +93,7 @@ def test_secret_id_keeps_its_restrictions_after_the_takeover(server, approles, r
     assert try_login(server, "auth/apps/login", role_id=role_id, secret_id=secret_id) == status
 
 
-def test_carried_role_issues_new_secret_ids_and_rejects_duplicates(server, approles):
+def test_approle_issues_new_secret_ids_and_rejects_duplicates_after_the_takeover(server, approles):
     secret_id = server.post("auth/apps/role/local/secret-id")["data"]["secret_id"]
     assert try_login(server, "auth/apps/login", role_id="local", secret_id=secret_id) == 200
     assert server.status("POST", "auth/apps/role/local/custom-secret-id", secret_id="local") in {400, 500}

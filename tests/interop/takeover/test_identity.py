@@ -239,7 +239,7 @@ def test_identity_tokens_verify_across_a_rotation(server, provider):
     assert all(server.post("identity/oidc/introspect", token=token)["active"] for token in tokens + new_tokens)
 
 
-def test_oidc_client_logs_a_user_in_with_its_carried_client_secret(server, provider):
+def test_oidc_provider_accepts_the_same_client_secret_after_the_takeover(server, provider):
     client = provider[1]["oidc/client/app"]
     login = log_in(server, "oidc-users", "ann")
     query = {"client_id": client["client_id"], "redirect_uri": CALLBACK, "response_type": "code", "state": "s"}

@@ -30,7 +30,7 @@ def mongo(source):
     return SimpleNamespace(database=database, reads=reads, lease=source.call("GET", "mongo/creds/app"))
 
 
-def test_rotated_root_password_creates_users_and_rotates_static_ones(server, mongo):
+def test_dynamic_and_static_roles_work_with_the_root_password_that_vault_rotated(server, mongo):
     assert_same_reads(server, mongo.reads)
     assert server.list_omitted("mongo/") == {}
     account = server.get("mongo/creds/app")

@@ -147,7 +147,7 @@ def test_pki_reads_are_unchanged_by_the_takeover(server, hierarchy):
     assert server.list_omitted("pki/") == {}
 
 
-def test_carried_ca_issues_only_within_its_restrictions(server, hierarchy):
+def test_role_and_issuer_restrictions_apply_after_the_takeover(server, hierarchy):
     issued, old = issue(server, "pki/issue/web"), hierarchy.issued["valid"]
     assert issued["ca_chain"] == old["ca_chain"]
     load_certificate(issued).verify_directly_issued_by(x509.load_pem_x509_certificate(old["issuing_ca"].encode()))
@@ -156,7 +156,7 @@ def test_carried_ca_issues_only_within_its_restrictions(server, hierarchy):
         assert server.status("POST", f"pki/issuer/{name}/issue/web", common_name="www.example.com") >= 400
 
 
-def test_crls_keep_their_entries_with_a_higher_number(server, hierarchy):
+def test_rebuilt_crls_keep_their_entries_and_have_a_higher_crl_number(server, hierarchy):
     server.post("pki/revoke", serial_number=hierarchy.issued["later"]["serial_number"])
     server.get("pki/crl/rotate")
     for name, before in hierarchy.crls.items():

@@ -89,7 +89,7 @@ def test_snapshot_with_awskms_is_converted_to_mysql_with_the_same_seal(mariadb, 
     assert_carried(source.take_over(storage), "awskms", "mysql")
 
 
-def test_shares_of_a_completed_rekey_and_seal_migration_are_carried(moto, start_source):
+def test_takeover_accepts_the_key_shares_of_a_source_after_a_rekey_and_a_seal_migration(moto, start_source):
     source = start_source()
     nonce = source.post("sys/rekey/init", secret_shares=5, secret_threshold=2)["nonce"]
     source.keys = [source.post("sys/rekey/update", key=key, nonce=nonce) for key in source.keys[:2]][-1]["keys"]

@@ -60,7 +60,7 @@ def test_ssh_reads_are_unchanged_by_the_takeover(server, ssh):
     assert server.list_omitted("ssh/") == {}
 
 
-def test_carried_ca_signs_only_within_the_limits_of_the_role(server, ssh):
+def test_ssh_ca_signs_only_within_the_limits_of_the_role_after_the_takeover(server, ssh):
     key = ed25519.Ed25519PrivateKey.generate().public_key()
     public = key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
     signed = server.post("ssh/sign/full", public_key=public, valid_principals="bob")["data"]["signed_key"]

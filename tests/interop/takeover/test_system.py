@@ -54,12 +54,12 @@ def test_settings_cluster_name_and_cluster_id_are_unchanged_by_the_takeover(serv
     assert not any(server.list_omitted(prefix) for prefix in ("sys/config", "sys/quotas", "sys/ui", "core/"))
 
 
-def test_rate_limits_and_their_exemptions_apply(server, settings):
+def test_rate_limits_and_their_exemptions_apply_after_the_takeover(server, settings):
     assert [server.status("GET", "limited/a/b") for _ in range(3)] == [404, 404, 429]
     assert [server.status("GET", "limited/free") for _ in range(3)] == [404] * 3
 
 
-def test_carried_password_policy_generates_passwords(server, password_policy):
+def test_password_policy_generates_passwords_after_the_takeover(server, password_policy):
     assert re.fullmatch(r"\d{9}", server.get("sys/policies/password/digits/generate")["password"])
 
 

@@ -162,7 +162,7 @@ def test_lookup_of_every_kind_of_token_is_unchanged_by_the_takeover(server, toke
         assert server.list_omitted(prefix) == {}
 
 
-def test_carried_tokens_work_with_accessor_and_capabilities_endpoints(server, tokens):
+def test_tokens_work_with_accessor_and_capabilities_endpoints_after_the_takeover(server, tokens):
     accessor = tokens["lookups"]["plain"]["accessor"]
     assert accessor in server.list("auth/token/accessors")["keys"]
     assert server.post("auth/token/lookup-accessor", accessor=accessor)["data"]["meta"] == {"a": "b"}
@@ -170,7 +170,7 @@ def test_carried_tokens_work_with_accessor_and_capabilities_endpoints(server, to
         assert "sudo" in server.post("sys/capabilities", token=tokens["held"][kind], path="a")["data"]["a"]
 
 
-def test_use_cidr_and_ttl_limits_of_carried_tokens_still_apply(server, tokens):
+def test_token_num_uses_bound_cidrs_and_ttl_limits_apply_after_the_takeover(server, tokens):
     held = tokens["spare"]
     assert [is_valid(server, held["two_uses"]) for _ in range(3)] == [True, True, False]
     assert not is_valid(server, held["remote"])

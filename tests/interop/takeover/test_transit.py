@@ -168,7 +168,7 @@ def external_keys(source):
     return {"checks": checks, "reads": reads | record_reads(source, config, ["keys/aes"])}
 
 
-def test_carried_external_keys_work_with_their_grants(server, external_keys):
+def test_external_keys_work_with_their_grants_after_the_takeover(server, external_keys):
     assert_identical_reads(server, external_keys["reads"])
     assert server.list_omitted("sys/external-keys/") == server.list_omitted("hsm/") == {}
     run_checks(server, external_keys["checks"])

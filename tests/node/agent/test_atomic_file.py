@@ -22,7 +22,7 @@ def test_new_file_is_created_with_its_parent_directories_and_the_default_mode(tm
     assert (path.read_bytes(), get_mode(path)) == (b"one", 0o644)
 
 
-def test_directories_are_not_created_if_that_is_turned_off(tmp_path):
+def test_parent_directories_are_not_created_if_create_directories_is_false(tmp_path):
     with pytest.raises(FileNotFoundError):
         replace_file(tmp_path / "a" / "file", b"one", FileOptions(create_directories=False))
     assert not list(tmp_path.iterdir())

@@ -99,7 +99,7 @@ async def test_two_certificates_in_one_file_are_both_reused(issuer, app):
 @pytest.mark.parametrize(
     "change", [{"name": "new"}, {"more": '"alt_names=b"'}, {"more": '"ttl=9m"'}, {"role": "other"}]
 )
-async def test_changed_request_gets_a_new_certificate_once(issuer, app, log, change):
+async def test_certificate_is_reissued_once_when_its_request_changes(issuer, app, log, change):
     await issuer.run({"out": issuer.call(BOTH)})
     before = app.read("out")
     for _ in range(2):
@@ -171,7 +171,7 @@ async def test_certificate_record_is_private_and_replaces_a_symlink_without_foll
     assert (record.lstat().st_mode, target.read_text()) == (0o100600, "untouched")
 
 
-async def test_certificate_and_key_in_separate_templates_match_and_complete_pairs_keep_their_own_keys(issuer, app, log):
+async def test_certificate_and_key_templates_share_a_key_pair_and_templates_with_both_get_their_own(issuer, app, log):
     bodies = {"cert": "{{ .Cert }}", "key": "{{ .Key }}", "a": BOTH, "b": BOTH}
     for _ in range(2):
         await issuer.run({name: issuer.call(body) for name, body in bodies.items()})
@@ -181,7 +181,7 @@ async def test_certificate_and_key_in_separate_templates_match_and_complete_pair
     assert "matches no certificate" not in log.getvalue()
 
 
-async def test_key_pair_is_reused_although_another_must_be_reissued(issuer, app):
+async def test_reissuing_one_certificate_does_not_reissue_another(issuer, app):
     templates = {
         "web.crt": issuer.call("{{ .Cert }}"),
         "web.key": issuer.call("{{ .Key }}"),
@@ -229,7 +229,7 @@ OUTPUTS = st.builds(
 
 @settings(max_examples=12, deadline=None, suppress_health_check=list(HealthCheck))
 @given(plan=st.lists(st.lists(OUTPUTS, min_size=1, max_size=5), min_size=1, max_size=3), data=st.data())
-async def test_restart_never_empties_a_file_or_changes_whose_certificate_it_holds(
+async def test_restart_never_empties_a_file_or_renders_a_certificate_to_the_wrong_file(
     dev_server, tmp_path_factory, plan, data
 ):
     issuer = Issuer(app := Application(dev_server.address, dev_server.token, tmp_path_factory.mktemp("agent")))

@@ -36,7 +36,7 @@ async def test_a_revoked_lease_is_replaced(app):
         assert app.write("sys/leases/lookup", lease_id=second)["ttl"] > 0
 
 
-async def test_template_sends_one_controlled_request_and_renders_after_its_approval(app, log):
+async def test_template_creates_one_control_group_request_and_renders_after_its_approval(app, log):
     app.put("a", "MARKED")
     approver, clock = app.require_approval(), ManualClock()
 

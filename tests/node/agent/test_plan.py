@@ -45,7 +45,7 @@ def test_utf16_template_causes_a_warning(load, tmp_path, encoding):
     assert (plan.errors, "a.tpl is UTF-16" in str(*plan.notices)) == ((), True)
 
 
-def test_key_with_a_dash_gets_a_hint(load):
+def test_template_error_for_a_key_with_a_dash_suggests_the_index_function(load):
     (error,) = load(format_template().replace("text", "{{ .Data.data.api-key }}")).errors
     assert "bad character U+002D '-'\nFor a key with a dash, use index" in error
 

@@ -61,7 +61,9 @@ async def test_a_shared_command_runs_once_and_not_again_after_a_restart(app):
         ('exec {\n command = ["sleep", "600"]\n timeout = "10ms"\n}', "did not finish in 0.01s"),
     ],
 )
-async def test_a_failed_command_keeps_the_file_and_runs_again_on_the_next_change(app, log, command, reason):
+async def test_file_stays_rendered_if_its_command_fails_and_the_next_change_reruns_the_command(
+    app, log, command, reason
+):
     app.put("a", "MARKED-1")
     async with running_agent(app.configure(app.template("out", app.value_of("a"), command))) as agent:
         await agent.wait_for(lambda: agent.metric("command.failure") == 1)
@@ -97,7 +99,7 @@ async def test_wait_setting_delays_rendering_a_change(app):
         await agent.wait_for(lambda: app.read("slow") == "1", step=600)
 
 
-async def test_a_deleted_secret_keeps_its_file_until_it_is_recreated(app, log):
+async def test_rendered_file_is_unchanged_until_its_deleted_secret_is_recreated(app, log):
     app.put("a", "MARKED-1")
     clock = ManualClock()
     async with running_agent(app.configure(app.template("out", app.value_of("a"))), clock) as agent:
@@ -113,7 +115,7 @@ async def test_a_deleted_secret_keeps_its_file_until_it_is_recreated(app, log):
     assert log.getvalue().count("cannot fetch a secret") == 1
 
 
-async def test_a_forbidden_secret_keeps_its_file_and_the_token(app):
+async def test_denied_read_leaves_the_rendered_file_unchanged_and_causes_no_new_login(app):
     app.put("a", "MARKED-1")
     async with running_agent(app.configure(app.template("out", app.value_of("a")))) as agent:
         await agent.wait_for(lambda: app.read("out") == "MARKED-1")
@@ -161,7 +163,7 @@ async def test_write_to_file_with_append_adds_to_the_existing_content(app):
         assert (app.read("d/x"), app.read("y")) == ("ab", "oldc")
 
 
-async def test_restoring_files_does_not_append_again(app):
+async def test_rewriting_a_deleted_destination_does_not_repeat_a_write_to_file_append(app):
     templates = [
         app.template(name, f'{{{{ "{name}" | writeToFile "{app.directory}/all" "" "" "0600" "append" }}}}text')
         for name in "ab"
@@ -201,7 +203,7 @@ async def test_only_a_template_destination_keeps_the_owner_of_the_existing_file(
     assert [path.stat().st_uid for path in paths] == [1234, 0, 0]
 
 
-async def test_a_full_disk_keeps_the_old_file_and_is_retried(app, monkeypatch, log):
+async def test_write_to_a_full_disk_leaves_the_old_file_unchanged_and_is_retried(app, monkeypatch, log):
     app.put("a", "MARKED-1")
     config = app.configure(app.template("full/out", app.value_of("a")), app.template("other", app.value_of("a")))
     sync = os.fsync
@@ -233,7 +235,7 @@ async def test_a_missing_directory_is_retried_and_a_deleted_file_is_restored(app
         await agent.wait_for(lambda: app.read("later/out") == "text", step=100)
 
 
-async def test_exit_on_retry_failure_gives_up_on_a_missing_secret(app):
+async def test_exit_on_retry_failure_stops_the_agent_if_a_secret_is_missing(app):
     config = app.configure(
         app.template("out", app.value_of("none")), EXIT_ON_FAILURE, vault="retry { num_retries = 1 }"
     )

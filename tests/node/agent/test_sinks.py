@@ -17,7 +17,7 @@ async def run_once(app, auto_auth, **environ):
         assert await agent.task == 0
 
 
-async def test_each_sink_gets_the_token_with_its_mode(app):
+async def test_token_is_written_to_each_sink_with_the_file_mode_of_the_sink(app):
     await run_once(app, app.auto_auth(app.sink("one") + app.sink("two", file="mode = 0600")))
     assert app.read("one") == app.read("two")
     assert app.name in app.write("auth/token/lookup", token=app.read("one"))["policies"]

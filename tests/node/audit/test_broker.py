@@ -187,7 +187,7 @@ async def test_audited_requests_create_no_reference_cycles(audited):
         gc.enable()
 
 
-async def test_denied_device_request_is_not_recorded_in_a_full_spool(audited):
+async def test_denied_sys_audit_request_is_not_recorded_while_the_spool_is_full(audited):
     """Any caller could otherwise grow the spool beyond its limit."""
     node, writer = audited
     writer.fails_on = "request"

@@ -168,7 +168,7 @@ def test_wrong_stanza_is_rejected_with_its_location(load, text, message):
         load(text)
 
 
-def test_unknown_option_gives_a_notice(load):
+def test_unknown_audit_stanza_option_causes_a_warning(load):
     notices = load(format_stanza("stdout", options="log_rav = true")).notices
     assert any("log_rav" in str(notice) for notice in notices)
 

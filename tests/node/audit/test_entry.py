@@ -128,7 +128,7 @@ def test_login_response_entry_identifies_the_user():
     assert second["response"]["auth"] == second["auth"]
 
 
-def test_changed_token_is_not_served_from_the_cache():
+def test_audit_entry_has_no_stale_auth_data_after_the_token_changes():
     builder = EntryBuilder(Hasher(b"salt"), EntryFormat())
     request = build_request()
     assert (

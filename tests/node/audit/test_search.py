@@ -67,7 +67,7 @@ def test_login_is_reported_as_allowed_although_it_has_no_policy_results(log):
     assert search_pages(log, "auth/*")[0].accesses[0].allowed
 
 
-def test_failures_are_reported(log):
+def test_search_reports_a_rotated_missing_or_symlinked_log(log):
     assert "rotated" in search_pages(log, "kv/a", position=(log.stat().st_ino + 1, 10))[0].error
     log.rename(log.with_name("old.log"))
     assert "cannot be read" in search_pages(log, "kv/a")[0].error

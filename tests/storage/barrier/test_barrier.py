@@ -246,5 +246,5 @@ async def test_seal_wipes_the_root_key_the_term_keys_and_pending_root_keys(vault
     assert (keys.by_term, keys.by_prefix, keys.seal_record) == ({}, {}, None)
 
 
-async def test_prefix_of_the_root_key_is_not_the_root_key(vault: Any) -> None:
+async def test_is_root_key_rejects_a_truncated_extended_or_modified_key(vault: Any) -> None:
     assert not any(vault.barrier.keys.is_root_key(key) for key in (b"", ROOT[:-1], ROOT + b"x", ROOT[:-1] + b"x"))

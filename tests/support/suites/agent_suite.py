@@ -31,7 +31,7 @@ class AgentSuite:
             await agent.wait_for(lambda: app.read("token") != token and app.read("lease") != lease)
             assert app.write("sys/leases/lookup", lease_id=app.read("lease"))["ttl"] > 0
 
-    async def test_a_deleted_secret_keeps_its_file_and_a_forbidden_one_keeps_the_token(self, app):
+    async def test_deleted_or_forbidden_secret_changes_no_file_and_causes_no_new_login(self, app):
         app.put("a", "1")
         templates = app.template("out", app.value_of("a")), app.template("no", '{{ secret "secret/other" }}')
         async with running_agent(app.configure(*templates, POLL)) as agent:

@@ -72,7 +72,7 @@ class ClientSuite:
         with pytest.raises(RequestRejected, match="check-and-set"):
             await root.write(f"secret/{name}", {"x": "1"}, cas=0)
 
-    async def test_a_forbidden_path_keeps_the_token_and_a_revoked_token_is_replaced(self, server, root, name):
+    async def test_token_is_replaced_after_its_revocation_but_not_after_a_denied_request(self, server, root, name):
         login, clock = approle(*await create_approle(root, name), mount=name), ManualClock()
         async with Client(server.address, login=login, clock=clock) as client:
             first = await client.tokens.get_token()
@@ -85,7 +85,7 @@ class ClientSuite:
             assert (await client.write(f"secret/{name}/a", {"x": "2"})).version == 2
             assert await client.tokens.get_token() != first
 
-    async def test_a_token_that_cannot_look_itself_up_stays_in_use(self, server, root, name):
+    async def test_token_without_access_to_lookup_self_is_still_used(self, server, root, name):
         await create_approle(root, name)
         created = await root.write("auth/token/create", {"policies": [name], "no_default_policy": True})
         async with Client(server.address, login=token(created["client_token"])) as client:

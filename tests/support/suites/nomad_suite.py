@@ -44,7 +44,9 @@ class NomadSuite:
         assert nomad.call("GET", "acl/tokens", token=secret_id)[0] == 200
 
     @pytest.mark.parametrize("is_created", [False, True])
-    async def test_interrupted_creation_is_revoked_without_other_tokens(self, node, nomad, monkeypatch, is_created):
+    async def test_token_of_an_interrupted_creation_is_revoked_and_other_tokens_are_not(
+        self, node, nomad, monkeypatch, is_created
+    ):
         await configure(node, **nomad.access, max_token_name_length=1)
         nomad.call("PUT", "acl/token", {"Name": "vault-app-r", "Type": "management"})
         before, send_request = nomad.list_accessors(), WebClient.send_request

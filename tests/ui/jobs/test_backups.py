@@ -45,7 +45,7 @@ def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_ta
     user.tab.check_accessibility()
 
 
-def test_schedule_is_edited_and_deleted_and_leaving_a_silence_drill_removes_its_mount(open_tab, cluster):
+def test_schedule_is_edited_and_deleted_and_stopping_a_drill_removes_its_temporary_mount(open_tab, cluster):
     api = API(cluster.standbys()[0].address, cluster.token)
     schedule = {"interval": 5400, "retain": 3, "storage_type": "local", "path_prefix": "a", "local_max_space": 2**30}
     api.write(f"{PAGE}config/often", **schedule)

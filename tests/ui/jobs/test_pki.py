@@ -15,7 +15,7 @@ def download(user, name, path):
     return path
 
 
-def test_first_certificate_verifies_and_is_found_and_revoked(user, job_api, tmp_path):
+def test_operator_creates_a_ca_and_issues_finds_and_revokes_a_certificate(user, job_api, tmp_path):
     mount, domain = unique("ca"), f"{unique('corp')}.example"
     with user.clicking_at_most(12):
         user.click("All engines")

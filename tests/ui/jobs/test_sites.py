@@ -180,7 +180,7 @@ def test_user_with_a_password_undoes_a_demotion_after_a_reload(open_tab, tmp_pat
         user.page.close()
 
 
-def test_secondary_that_serves_reads_can_be_browsed_and_a_demotion_replaces_an_open_page(open_tab, tmp_path):
+def test_secondary_that_serves_reads_can_be_browsed_and_an_open_tab_shows_a_demotion(open_tab, tmp_path):
     with running_ui_sites(tmp_path, 1) as sites:
         sites.succeed(sites.east, "kv/db", {"host": "db.internal"})
         sites.link()

@@ -110,7 +110,7 @@ def test_latest_membership_follows_appends_and_truncation(tmp_path: Path) -> Non
     assert reopened.latest_members == (1, encode_members(first))
 
 
-def test_memory_is_trimmed_and_a_snapshot_restarts_the_log(tmp_path: Path) -> None:
+def test_journal_trims_in_memory_entries_and_restarts_at_a_snapshot_index(tmp_path: Path) -> None:
     storage = FileJournal(tmp_path / "journal", segment_bytes=SEGMENT_BYTES)
     journal = RaftJournal(storage, FileVoteStore(tmp_path / "ballot"), trailing_entries=5)
     for index in range(1, 21):

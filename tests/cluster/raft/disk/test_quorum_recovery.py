@@ -329,7 +329,7 @@ async def test_single_survivor_recovers_with_all_its_data(cluster):
 
 
 @pytest.mark.integration
-async def test_two_survivors_elect_the_one_with_the_longer_log(cluster):
+async def test_survivor_with_the_longer_log_is_elected_after_quorum_recovery(cluster):
     leader = await start_cluster(cluster)
     await fill(leader, 20)
     names = sorted(cluster.stores, key=lambda name: cluster.stores[name] is leader)

@@ -76,7 +76,7 @@ def test_full_disk_is_retried_after_a_delay() -> None:
 PLENTY, LOW, NONE = DiskStatus
 
 
-def test_disk_status_follows_the_reserve_with_hysteresis() -> None:
+def test_disk_status_is_low_below_the_reserve_and_recovers_with_hysteresis() -> None:
     space = DiskSpace(reserve_bytes=100 << 20)
     assert space.disk_status is PLENTY
     assert not space.record_free_space(100 << 20)

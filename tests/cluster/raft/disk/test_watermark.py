@@ -162,7 +162,7 @@ def sync(journal: RaftJournal) -> None:
     journal.mark_written()
 
 
-def test_watermark_follows_the_journal(tmp_path: Path) -> None:
+def test_watermark_is_updated_after_sync_truncation_and_restart_at_a_snapshot(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     assert journal.acknowledged.watermark == EMPTY_LOG_END
     for index in range(1, 11):

@@ -54,7 +54,7 @@ def test_sync_acknowledges_only_the_entries_that_it_wrote(paused):
     assert list_acknowledged(paused) == [paused.index + 2]
 
 
-def test_entries_of_an_earlier_term_are_not_acknowledged_in_the_next(paused):
+def test_follower_does_not_acknowledge_entries_if_its_term_changes_before_their_sync(paused):
     follower, candidate = paused.followers
     paused.send_entries(follower, 1)
     follower.receive(candidate.name, wire.VoteRequest(paused.term + 1, paused.index + 1, paused.term, True))

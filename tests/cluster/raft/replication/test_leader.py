@@ -49,7 +49,7 @@ def test_snapshot_ack_of_an_earlier_term_does_not_confirm_a_read():
         assert results == expected
 
 
-def test_removed_node_is_not_sent_its_removal_before_that_is_committed():
+def test_membership_entry_is_sent_to_the_removed_node_only_after_it_is_committed():
     paused = PausedCluster()
     leader = paused.leader
     removed, voter = paused.followers

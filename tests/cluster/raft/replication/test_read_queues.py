@@ -5,7 +5,7 @@ from strongroom_cluster.raft.replication.read_queues import FollowerReads, Leade
 from strongroom_cluster.tls.rejections import RejectionLog
 
 
-def test_leader_round_completes_all_reads_queued_before_it() -> None:
+def test_heartbeat_round_completes_only_the_leader_reads_queued_before_it() -> None:
     reads, results = LeaderReads(), []
     for name in "ab":
         reads.add(lambda index, name=name: results.append((name, index)), 10)
@@ -68,7 +68,7 @@ def test_follower_progress_is_monotonic_and_ignores_stale_rejections() -> None:
     assert not peer.on_rejected(3, 98, 99)  # a stale rejection of an acknowledged entry
 
 
-def test_follower_that_lost_acknowledged_entries_is_sent_them_again() -> None:
+def test_next_index_is_lowered_if_the_follower_lost_acknowledged_entries() -> None:
     peer = FollowerProgress(10)
     peer.record_sent(19, 100)
     peer.on_accepted(20, 4)

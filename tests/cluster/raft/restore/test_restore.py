@@ -221,7 +221,7 @@ async def test_restore_is_rejected_on_a_follower_or_without_a_staged_state(clust
         await leader.log.restore(STAGE[::-1])
 
 
-async def test_restore_is_aborted_when_the_leader_leaves(cluster):
+async def test_restore_is_aborted_when_the_leader_leaves_the_cluster(cluster):
     leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
     await stage(leader, build_archive(leader))

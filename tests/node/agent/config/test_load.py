@@ -72,7 +72,7 @@ def test_json_notations_of_the_manual_are_accepted(load):
     assert (loaded.errors, len(loaded.config.auto_auth.sinks)) == ((), 2)
 
 
-def test_templates_accumulate_and_other_blocks_are_replaced(load):
+def test_later_config_file_adds_templates_and_replaces_other_blocks(load):
     loaded = load(
         AUTH + TEMPLATE + 'vault {\n address = "a"\n ca_cert = "ca"\n}',
         TEMPLATE.replace("out", "two") + 'vault { address = "b" }',
@@ -164,12 +164,14 @@ def test_numeric_file_mode_is_parsed_and_warns_if_it_looks_mistaken(load, writte
         ("api_proxy { use_auto_auth_token = false }", "never", "has no effect"),
     ],
 )
-def test_proxy_warns_about_token_use_in_cache_and_prefers_api_proxy(load, api_proxy, token_use, warning):
+def test_proxy_warns_about_use_auto_auth_token_in_cache_and_prefers_the_api_proxy_block(
+    load, api_proxy, token_use, warning
+):
     loaded = load(f"{AUTH}{LISTENER}cache {{ use_auto_auth_token = true }}\n{api_proxy}", program="proxy")
     assert (loaded.errors, loaded.config.api_proxy.use_auto_auth_token) == ((), token_use)
     assert warning in str(*loaded.notices)
 
 
-def test_agent_rejects_token_use_in_both_cache_and_api_proxy(load):
+def test_agent_rejects_use_auto_auth_token_in_both_cache_and_api_proxy(load):
     blocks = "cache { use_auto_auth_token = true }\napi_proxy { use_auto_auth_token = true }"
     assert "set in both cache and api_proxy" in str(*load(AUTH + LISTENER + blocks).errors)

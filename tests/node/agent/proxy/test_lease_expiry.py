@@ -97,7 +97,7 @@ async def test_lease_is_not_served_at_the_moment_of_its_expiry(cache, clock):
         (Eviction("request_path", "/v1/db", namespace="team"), False),
     ],
 )
-async def test_eviction_selects_the_same_leases_in_the_cache_and_in_flight(cache, clock, eviction, is_evicted):
+async def test_eviction_applies_equally_to_cached_leases_and_to_responses_in_flight(cache, clock, eviction, is_evicted):
     cache.evict(eviction)
     other = create_cache(clock)
     await issue(other, "db/creds/a", LEASE, lambda: other.evict(eviction))
@@ -120,7 +120,7 @@ async def test_eviction_selects_the_same_leases_in_the_cache_and_in_flight(cache
         ("sys/mfa/validate", ORPHAN, "", False),
     ],
 )
-def test_only_a_new_renewable_lease_or_unlimited_token_is_cached(path, envelope, token, is_cached):
+def test_only_a_new_renewable_lease_or_token_without_a_use_limit_is_cached(path, envelope, token, is_cached):
     request = ProxyRequest("PUT", f"/v1/{path}", (("X-Vault-Token", token),))
     response = build_response(200, [("Content-Type", "application/json")], json.dumps(envelope).encode())
     assert (build_record("key", request, response, 0.0) is not None) == is_cached

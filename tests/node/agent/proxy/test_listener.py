@@ -40,7 +40,7 @@ async def exchange(proxy, request):
         writer.close()
 
 
-async def test_a_unix_socket_has_its_mode_and_is_removed(app, tmp_path_factory):
+async def test_unix_socket_has_the_configured_mode_and_is_removed_on_shutdown(app, tmp_path_factory):
     path = tmp_path_factory.mktemp("s") / "s"
     async with running_agent(app.configure(f'listener "unix" {{\n address = "{path}"\n socket_mode = "660"\n}}')):
         assert stat.S_IMODE(path.stat().st_mode) == 0o660

@@ -25,7 +25,7 @@ def get_value(response):
     return response.data()["data"]["value"]
 
 
-async def test_a_change_at_the_server_replaces_the_entry(app, path):
+async def test_cached_secret_is_replaced_when_it_changes_on_the_server(app, path):
     async with running_proxy(app, STATIC, AUTO_TOKEN) as proxy:
         assert get_value(await proxy.get_until(path, is_hit)) == "MARKED"
         app.put("a", "new")
@@ -65,7 +65,7 @@ async def test_a_client_reads_its_own_writes(app, path):
         assert (await proxy.get(path)).status == 403
 
 
-async def test_another_token_is_never_served_the_entry(app, path):
+async def test_cached_secret_is_never_served_to_another_token(app, path):
     reader, other, stranger = create_token(app), create_token(app), create_token(app, policies=["default"])
     async with running_proxy(app, STATIC) as proxy:
         await proxy.get_until(path, is_hit, reader)

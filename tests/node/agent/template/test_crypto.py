@@ -44,5 +44,5 @@ def test_generated_certificate_has_its_names_key_and_issuer(is_self_signed):
         ('range 99999 }}{{ $_ := sprig_genPrivateKey "ed25519" }}{{ end', "1,000,000 steps"),
     ],
 )
-def test_invalid_argument_or_too_much_work_is_an_error(action, message):
+def test_crypto_function_fails_on_an_invalid_argument_or_an_exhausted_step_budget(action, message):
     assert message in str(render_or_fail(f"{{{{ {action} }}}}"))

@@ -51,7 +51,7 @@ def test_the_reference_page_lists_every_function():
         ('"\\xff" | toJSON', '"\\ufffd"'),
     ],
 )
-def test_numbers_render_where_go_rejects_them_or_varies_by_version(action, output):
+def test_expressions_that_fail_in_go_or_depend_on_the_go_version_are_rendered(action, output):
     assert render(f'{{{{ with secret "v1/types" }}}}{{{{ {action} }}}}{{{{ end }}}}').decode() == output
 
 
@@ -91,13 +91,13 @@ def test_a_denied_function_fails_only_when_called(name):
     assert "function is disabled" in str(render_or_fail(f"{{{{ {name} }}}}", function_denylist=[name]))
 
 
-def test_the_denylist_takes_wildcards():
+def test_function_denylist_supports_wildcards():
     assert "function is disabled" in str(render_or_fail('{{ sprig_env "A" }}', function_denylist=["sprig_*"]))
     assert render('{{ len "ab" }}', function_denylist=["*"]) == b"2"
 
 
 @pytest.mark.integration
-def test_generated_templates_give_output_or_a_template_error():
+def test_generated_templates_render_or_raise_a_template_error():
     texts = [generate(seed) for seed in range(2500) for generate in (generate_template, generate_damaged_template)]
     rendered = sum(isinstance(render_or_fail(text), bytes) for text in texts)
     assert 2000 < rendered < 4000

@@ -72,7 +72,7 @@ def test_expression_selects_the_same_addresses_as_vault(expression, output):
         ('len | attr "name"', "expected sockaddr.IfAddrs"),
     ],
 )
-def test_invalid_stage_is_rejected(stage, message):
+def test_invalid_sockaddr_pipeline_stage_is_rejected(stage, message):
     with pytest.raises(TemplateError, match=message):
         evaluate_expression(f"GetAllInterfaces | {stage}", HOST)
 

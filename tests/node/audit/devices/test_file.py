@@ -101,7 +101,7 @@ def test_existing_vault_audit_log_is_appended_to(directory, prefix, record):
 @pytest.mark.parametrize(
     "content", ['{"auth":{"client_token":"a"}}', '{"error":"a"}\n', '{"auths":{},"type":"request"}\n', '{"a":1}\n']
 )
-def test_other_json_file_is_not_written(directory, content):
+def test_json_file_that_is_not_an_audit_log_is_rejected_and_left_unchanged(directory, content):
     (directory / "a").write_text(content)
     assert is_rejected(directory, directory / "a")
     assert (directory / "a").read_text() == content

@@ -37,7 +37,7 @@ async def test_invalid_role_update_is_rejected_and_changes_nothing(roles, fields
     assert await roles.login("web", await roles.secret_id())
 
 
-async def test_released_role_id_can_be_used_by_another_role(roles):
+async def test_former_role_id_of_a_role_can_be_assigned_to_another_role(roles):
     await roles.role("one")
     await roles.request("update", "role/one/role-id", {"role_id": "new"})
     await roles.role("two", role_id="one")

@@ -93,7 +93,7 @@ async def test_keys_are_cached_and_follow_a_rotation(node, azure, vm):
         await log_in(node, old_token)
 
 
-async def test_principals_and_groups_are_bound(node, azure, vm):
+async def test_login_enforces_bound_service_principals_groups_and_cidrs(node, azure, vm):
     accessor = (await node.request("read", "sys/auth")).data["azure/"]["accessor"]
     group = await node.request("update", "identity/group", name="ops", type="external", policies="ops")
     await node.request(

@@ -77,7 +77,7 @@ def test_malformed_extension_string_decodes_as_empty(ca, value):
         "allowed_organizations",
     ],
 )
-def test_certificate_without_a_constrained_name_matches_not_even_a_wildcard(ca, field):
+def test_wildcard_constraint_does_not_match_a_certificate_that_lacks_the_field(ca, field):
     assert not satisfies_constraints(Role(certificate="", **{field: ("*",)}), ca.issue("ann").certificate)
 
 

@@ -122,7 +122,7 @@ async def test_ocsp_response_is_cached_for_an_hour(ca, cert, server):
     assert len(cert.engine.ocsp_cache._statuses) == 1
 
 
-async def test_a_good_response_must_be_recent_enough(ca, can_log_in):
+async def test_ocsp_response_older_than_this_update_max_age_fails_the_login(ca, can_log_in):
     ann = ca.issue()
     old = ca.build_ocsp_response(ann, age_hours=2)
     assert await can_log_in(ann, old, ocsp_this_update_max_age="3h")

@@ -11,7 +11,7 @@ from strongroom_node.sdk.namespace import ROOT_NAMESPACE
 
 
 @pytest.mark.integration
-async def test_review_accepts_only_a_valid_token_of_the_claimed_account(cluster):
+async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_account(cluster):
     address = cluster.address
     token = cluster.token()
     account = ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))

@@ -57,7 +57,7 @@ async def test_login_accepts_thousands_of_groups_in_one_page(node, okta):
 
 
 @pytest.mark.parametrize("status", ["LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", "MFA_CHALLENGE", "NEW_STATE"])
-async def test_other_okta_statuses_are_reported_as_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
+async def test_unsuccessful_okta_status_is_reported_as_a_wrong_password_even_if_mfa_is_bypassed(node, okta, status):
     await node.request("update", "auth/okta/config", bypass_okta_mfa=True)
     wrong = await node.expect_error(*LOGIN, password="wrong")
     okta.status = status
