@@ -99,10 +99,7 @@ class ServerNode:
         self.ended = asyncio.Event()
         self.is_locked = False
         self.listeners: list[Listener] = []
-        files_per_listener = hardening.raise_file_limit() // max(len(self.config.listeners), 1)
-        self._connections_max = min(
-            CONNECTIONS_MAX, files_per_listener * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
-        )
+        self._connections_max = self._compute_connections_max()
         self.metrics = Metrics(
             build_metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids
         )
@@ -137,6 +134,13 @@ class ServerNode:
             )
             self.workers = WorkerPool(self.core, shared_backend, handlers, shared_memory, worker_count)
         self._register_metrics()
+
+    def _compute_connections_max(self) -> int:
+        """Raise the open file limit, and return each listener's connection limit."""
+        files_per_listener = hardening.raise_file_limit() // max(len(self.config.listeners), 1)
+        return min(
+            CONNECTIONS_MAX, files_per_listener * PENDING_CONNECTIONS_DIVISOR // (PENDING_CONNECTIONS_DIVISOR + 1)
+        )
 
     def _register_metrics(self) -> None:
         self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: self._log.lines_lost)))
