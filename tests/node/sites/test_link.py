@@ -125,7 +125,7 @@ async def test_pull_in_flight_during_a_revocation_does_not_get_the_next_key(pair
     await peer.expect_rejection(Pull(position, b"", may_wait=True), "was revoked")
 
 
-async def test_replayed_response_is_not_accepted_for_a_later_request(peer, monkeypatch):
+async def test_replayed_signed_response_is_not_accepted_for_a_later_request(peer, monkeypatch):
     await peer.send(peer.activation)
     recorded, post = [], LinkClient._post
 
@@ -137,9 +137,9 @@ async def test_replayed_response_is_not_accepted_for_a_later_request(peer, monke
         return recorded[0]
 
     monkeypatch.setattr(LinkClient, "_post", replay_first_response)
-    await peer.send(Announce())
+    await peer.send(LossQuery())
     with pytest.raises(LinkFailed, match="belongs to another request"):
-        await peer.send(Announce())
+        await peer.send(LossQuery())
 
 
 async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):
