@@ -41,7 +41,7 @@ class EntryFormat(NamedTuple):
     elide_list_responses: bool = False
 
 
-class _CommonPart(NamedTuple):
+class _CommonPart(msgspec.Struct, frozen=True, array_like=True):
     """The part of an entry that all requests from one caller to one mount share.
 
     It is valid while the first three fields match the request. The other fields are encoded JSON.
@@ -144,12 +144,14 @@ class EntryBuilder:
     def _hash_accessor(self, value: str) -> str:
         return self._hash_text(value) if self._entry_format.hmac_accessor else value
 
-    def _hash_tree(self, value: Any, unhashed_keys: tuple[str, ...]) -> Any:
-        return (
-            value
-            if self._entry_format.log_raw
-            else self.hasher.hash_data(value, frozenset(unhashed_keys) if unhashed_keys else _NO_KEYS)
-        )
+    def _hash_data(self, request: Request, data: dict[str, Any], unhashed_keys: tuple[str, ...]) -> Any:
+        """Hash request or response data, without the fields that must not be audited in any form."""
+        declaration = request.declaration
+        if declaration is not None and declaration.unrecorded:
+            data = {name: value for name, value in data.items() if name.lower() not in declaration.unrecorded}
+        if self._entry_format.log_raw:
+            return data
+        return self.hasher.hash_data(data, frozenset(unhashed_keys) if unhashed_keys else _NO_KEYS)
 
     # --- the request
 
@@ -199,10 +201,8 @@ class EntryBuilder:
     def _format_request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
         members: dict[str, Any] = {}
         if request.data:
-            config = None if request.mount is None else request.mount.config
-            members["data"] = self._hash_tree(
-                _omit_unrecorded_fields(request, request.data), config.audit_non_hmac_request_keys if config else ()
-            )
+            unhashed_keys = request.mount.config.audit_non_hmac_request_keys if request.mount else ()
+            members["data"] = self._hash_data(request, request.data, unhashed_keys)
         if request.auth is None and request.token:
             members["client_token"] = self._hash_text(request.token)
         if request.wrap_ttl:
@@ -249,9 +249,7 @@ class EntryBuilder:
             return cached.data
         if self._entry_format.elide_list_responses and request.operation in LISTS:
             data = _elide_list_keys(data)
-        hashed = self._hash_tree(
-            _omit_unrecorded_fields(request, data), mount.config.audit_non_hmac_response_keys if mount else ()
-        )
+        hashed = self._hash_data(request, data, mount.config.audit_non_hmac_response_keys if mount else ())
         if source is None or self._entry_format.log_raw:  # never cache plaintext
             return hashed
         encoded = msgspec.Raw(_encode(hashed))
@@ -357,14 +355,6 @@ def _encode_error(error: str) -> bytes:
 
 def _omit_empty(**members: Any) -> dict[str, Any]:
     return {name: value for name, value in members.items() if value}
-
-
-def _omit_unrecorded_fields(request: Request, data: dict[str, Any]) -> dict[str, Any]:
-    """Remove the fields that must not be audited in any form (`Path.unrecorded`, in lowercase)."""
-    declaration = request.declaration
-    if declaration is None or not declaration.unrecorded:
-        return data
-    return {name: value for name, value in data.items() if name.lower() not in declaration.unrecorded}
 
 
 def _elide_list_keys(data: dict[str, Any]) -> dict[str, Any]:
