@@ -47,6 +47,7 @@ class RaftCore:
         self.stats = context.stats
         self.wake = wake
         self.failure: BaseException | None = None
+        self._fail_stop = FailStop(self.fail)
         self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
         self.deferred_ack = deferred_ack = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
@@ -192,7 +193,7 @@ class RaftCore:
     def send_read_requests(self) -> None:
         """Send the messages that pending reads need. `pump` also does this, at ten times the cost."""
         if self.failure is None:
-            with FailStop(self.fail):
+            with self._fail_stop:
                 self.reads.send_requests(now())
 
     def start_leadership_transfer(self, target: str | None = None, reason: str = "requested") -> str:
@@ -257,7 +258,7 @@ class RaftCore:
         """Run the work that is due: elections, commits, applying and replication."""
         if self.failure is not None:
             return
-        with FailStop(self.fail):
+        with self._fail_stop:
             self.stalls.compensate_for_own_stall()
             self.elections.campaign_if_due()
             current_time = now()
@@ -309,7 +310,7 @@ class RaftCore:
         """
         if self.failure is not None:
             return
-        with FailStop(self.fail):
+        with self._fail_stop:
             self.journal.mark_written()
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
             self.follower.send_deferred_ack()
@@ -351,7 +352,7 @@ class RaftCore:
         """Handle a message from an authenticated peer."""
         if self.failure is not None or peer == self.name:
             return
-        with FailStop(self.fail):
+        with self._fail_stop:
             if self.configuration.excluded_by and type(message) is not wire.NotMember:
                 self.configuration.record_still_member(
                     peer, is_leader=isinstance(message, wire.AppendEntries | wire.SnapshotPart)

@@ -144,6 +144,12 @@ class TransportAdapter:
     setOnUtilityMessageCallback = addNode = dropNode = destroy = _ignore  # noqa: N815
 
 
+class _NodeID(str, Node):  # type: ignore[misc]  # the library has no types
+    """A pysyncobj node that hashes as a string. `Node.__hash__` is Python code, and runs 12 times per commit."""
+
+    __slots__ = ()
+
+
 def _alias_attribute(name: str) -> property:
     """Create a property that maps a private pysyncobj name to one of our attributes.
 
@@ -194,7 +200,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
             password=None,
             onStateChanged=self._on_state_changed,
         )
-        super().__init__(Node(context.name), [], conf, transport=TransportAdapter(callbacks), nodeClass=Node)
+        super().__init__(_NodeID(context.name), [], conf, transport=TransportAdapter(callbacks), nodeClass=_NodeID)
         require_private_names(instance=self)
         self.applied_index = context.machine.applied_index
         self.noop_index = 0
@@ -225,7 +231,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Return pysyncobj's object for a node ID."""
         node = self._nodes.get(name)
         if node is None:
-            node = self._nodes[name] = Node(name)
+            node = self._nodes[name] = _NodeID(name)
         return node
 
     def set_nodes(self, voters: set[str], non_voters: set[str]) -> None:

@@ -67,6 +67,8 @@ class LeaderReads:
 
     def fail_all(self) -> None:
         """Fail all reads, for example because this node lost leadership."""
+        if not self._queue:
+            return
         queue, self._queue = self._queue, deque()
         self._unsent = 0
         for read in queue:
@@ -141,6 +143,8 @@ class FollowerReads:
 
     def fail_all(self) -> None:
         """Fail all reads."""
+        if self.is_idle:
+            return
         failed_reads = self._unsent + self._in_flight + self._confirmed
         self._unsent, self._in_flight, self._confirmed = [], [], []
         for read in failed_reads:

@@ -158,8 +158,9 @@ class RestoreCoordinator:
 
     def pump(self, current_time: float) -> None:
         """Advance the requested restore and delete abandoned staged states."""
-        for peer in [peer for peer in self._outgoing if peer not in self._configuration.progress]:
-            self._stop_sending(peer)
+        for peer in list(self._outgoing):
+            if peer not in self._configuration.progress:
+                self._stop_sending(peer)
         if self._request is not None:
             self._advance_restore(self._request, current_time)
         if current_time - self._stage_activity_at > STAGED_TTL_SECONDS:
@@ -250,7 +251,8 @@ class RestoreCoordinator:
 
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
-        stage = self._find_missing_stage(peer, progress)
+        is_restoring = self._request is not None or bool(self._context.journal.restores)
+        stage = self._find_missing_stage(peer, progress) if is_restoring else None
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage != stage:
             self._stop_sending(peer)
