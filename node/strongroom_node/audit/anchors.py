@@ -22,8 +22,8 @@ _log = structlog.get_logger("audit")
 DAYS_MAX: Final = 400
 """Days for which an archived file can be verified on its own. After that, the subsequent files are needed too."""
 
-_CHAIN: Final = re.compile(r"[0-9a-f]{16}")
-_HASH: Final = re.compile(r"[0-9a-f]{64}")
+_CHAIN_ID_PATTERN: Final = re.compile(r"[0-9a-f]{16}")
+_HASH_PATTERN: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class ReportedLink(NamedTuple):
@@ -59,7 +59,7 @@ class AnchorStore:
 
     def list_anchors(self, chain: str) -> list[Anchor]:
         """Return the anchors of a chain, oldest first."""
-        if not _CHAIN.fullmatch(chain):
+        if not _CHAIN_ID_PATTERN.fullmatch(chain):
             return []
         anchors = (self._view.get_checked(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
         return [anchor for anchor in anchors if anchor is not None]
@@ -75,7 +75,7 @@ class AnchorStore:
     async def store_links(self, node: str, links: Sequence[ReportedLink]) -> None:
         """Store a node's latest links. Raises BadRequest if they are malformed, or StorageError."""
         if len(links) > 2 * DEVICES_MAX or not all(map(_is_well_formed, links)):
-            raise BadRequest("links of audit chains have a wrong shape")
+            raise BadRequest("malformed audit chain links")
         with self._view.transaction() as tx:
             for link in links:
                 self._put_anchor(tx, node, link)
@@ -103,7 +103,10 @@ class AnchorStore:
 
 
 def _is_well_formed(link: ReportedLink) -> bool:
-    return bool(_CHAIN.fullmatch(link.chain) and _HASH.fullmatch(link.hash)) and 0 < link.number < 1 << 63
+    return (
+        bool(_CHAIN_ID_PATTERN.fullmatch(link.chain) and _HASH_PATTERN.fullmatch(link.hash))
+        and 0 < link.number < 1 << 63
+    )
 
 
 def _decode_anchor(packed: bytes) -> Anchor:

@@ -72,13 +72,15 @@ class AuditBroker:
         self.writer = writer
         self.requests_lost = self.responses_lost = 0
         """Numbers of requests and responses that failed because their record could not be stored."""
-        self._table, self._headers, self._now = table, headers, now
+        self._table = table
+        self._get_audited_headers = headers
+        self._now = now
         self._devices: Mapping[str, AuditDevice] = {}
         self._builders: dict[str, EntryBuilder] = {}
         self._epoch: int | None = None  # the epoch at which the devices were last validated
         self._queued: list[tuple[_Trace, Request]] = []
-        self._future: WriteFuture | None = None
-        self._time = ""  # timestamp of the first queued entry
+        self._batch_future: WriteFuture | None = None
+        self._batch_time = ""  # timestamp of the first queued entry
 
     @property
     def is_enabled(self) -> bool:
@@ -115,10 +117,11 @@ class AuditBroker:
         trace: _Trace | None = request.audited
         if error is not None and (isinstance(error, AuditFailed) or (trace is None and _is_exempt_from_audit(error))):
             return
-        now, text = self._get_timestamp(), "" if error is None else _format_error(error)
+        now = self._get_timestamp()
+        error_text = "" if error is None else _format_error(error)
         if trace is None:  # the request was rejected before it was audited
-            trace = _Trace(self._load_builders(), now, text)
-        trace.response_entry = now, text, response
+            trace = _Trace(self._load_builders(), now, error_text)
+        trace.response_entry = now, error_text, response
         future = self._queue_entries(trace, request)
         try:
             await _wait_until_durable(trace, future)
@@ -130,29 +133,29 @@ class AuditBroker:
 
     def _get_timestamp(self) -> str:
         """Return the RFC 3339 timestamp, which all entries of a batch share."""
-        if self._future is None:
-            self._time = format_micros(micros(self._now()))
-        return self._time
+        if self._batch_future is None:
+            self._batch_time = format_micros(micros(self._now()))
+        return self._batch_time
 
     def _queue_entries(self, trace: _Trace, request: Request) -> WriteFuture:
         """Queue a request's pending entries. The future resolves when they are durable, or fails with RecordLost."""
-        if self._future is not None and trace.future is self._future:
-            return self._future  # the request is still queued, so both entries are written together
+        if self._batch_future is not None and trace.future is self._batch_future:
+            return self._batch_future  # the request is still queued, so both entries are written together
         if _is_device_request(request) and request.is_allowed:
             # An operator must be able to disable a failed device even when the spool is full.
             self._write_queued()
             records: list[tuple[str, bytes]] = []
             self._add_entries(records, trace, request)
             return self.writer.record(records, is_urgent=True)
-        if self._future is None:
-            self._future = WriteFuture()
+        if self._batch_future is None:
+            self._batch_future = WriteFuture()
             asyncio.get_running_loop().call_soon(self._write_queued)
         self._queued.append((trace, request))
-        return self._future
+        return self._batch_future
 
     def _write_queued(self) -> None:
         queued, self._queued = self._queued, []
-        future, self._future = self._future, None
+        future, self._batch_future = self._batch_future, None
         if future is None:
             return
         records: list[tuple[str, bytes]] = []
@@ -162,8 +165,8 @@ class AuditBroker:
             except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
                 trace.is_lost = True
                 _log.error("cannot build an audit entry; rejecting the request", error=type(error).__name__)
-        written = self.writer.record(records)
-        written.add_done_callback(lambda: future.resolve(0) if written.error is None else future.fail(written.error))
+        write = self.writer.record(records)
+        write.add_done_callback(lambda: future.resolve(0) if write.error is None else future.fail(write.error))
 
     def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
@@ -173,7 +176,7 @@ class AuditBroker:
         for device, builder in trace.builders.items():
             shared = trace.shared.get(device)
             if shared is None:
-                shared = trace.shared[device] = builder.build_shared_part(request, self._headers())
+                shared = trace.shared[device] = builder.build_shared_part(request, self._get_audited_headers())
                 records.append((device, builder.build_request_entry(shared, trace.time, trace.error)))
             if response_entry is not None:
                 time, error, response = response_entry

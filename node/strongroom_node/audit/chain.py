@@ -17,14 +17,14 @@ INITIAL_HASH: Final = "0" * 64
 FAULTS_MAX: Final = 100
 """Verification stops after this many faults."""
 
-_CHAIN: Final = re.compile(
+_CHAIN_FIELDS_PATTERN: Final = re.compile(
     rb',"chain":\{"id":"([0-9a-f]{16})","number":([1-9][0-9]{0,18}),"previous":"([0-9a-f]{64})","hash":"([0-9a-f]{64})"\}\}'
 )
-_NEW_HASH: Final = hashlib.sha256().copy
+_create_sha256: Final = hashlib.sha256().copy
 """Faster than `hashlib.sha256`, which looks up the algorithm on every call."""
 
-_TAIL_BYTES_MAX: Final = 250
-_HASH_BYTES: Final = len(b',"hash":"') + 64 + len(b'"}}')
+_CHAIN_FIELDS_BYTES_MAX: Final = 250
+_HASH_SUFFIX_BYTES: Final = len(b',"hash":"') + 64 + len(b'"}}')
 
 
 class ChainLink(NamedTuple):
@@ -49,7 +49,7 @@ def extend_chain(chain: str, last: ChainLink, bodies: Iterable[bytes]) -> tuple[
     for body in bodies:
         number += 1
         line = body[:-1] + f',"chain":{{"id":"{chain}","number":{number},"previous":"{previous}"'.encode()
-        digest = _NEW_HASH()
+        digest = _create_sha256()
         digest.update(line)
         previous = digest.hexdigest()
         lines.append(line + f',"hash":"{previous}"}}}}'.encode())
@@ -58,7 +58,7 @@ def extend_chain(chain: str, last: ChainLink, bodies: Iterable[bytes]) -> tuple[
 
 def parse_chain_fields(line: bytes) -> ChainedRecord | None:
     """Parse the chain fields of a line without verifying them. Return None if it has none."""
-    match = _CHAIN.fullmatch(line, max(line.rfind(b',"chain":{"id":"', -_TAIL_BYTES_MAX), 0))
+    match = _CHAIN_FIELDS_PATTERN.fullmatch(line, max(line.rfind(b',"chain":{"id":"', -_CHAIN_FIELDS_BYTES_MAX), 0))
     if match is None:
         return None
     chain, number, previous, digest = match.groups()
@@ -67,7 +67,7 @@ def parse_chain_fields(line: bytes) -> ChainedRecord | None:
 
 def is_hash_valid(line: bytes, record: ChainedRecord) -> bool:
     """Return whether the record's hash matches the line."""
-    return hashlib.sha256(memoryview(line)[:-_HASH_BYTES]).hexdigest() == record.link.hash
+    return hashlib.sha256(memoryview(line)[:-_HASH_SUFFIX_BYTES]).hexdigest() == record.link.hash
 
 
 class ChainFault(NamedTuple):
@@ -86,10 +86,10 @@ class ChainRange(NamedTuple):
 
 
 class VerificationReport(NamedTuple):
-    """The result of a verification. `runs` maps each chain ID to the range of its records that was read."""
+    """The result of a verification. `ranges` maps each chain ID to the range of its records that was read."""
 
     records: int
-    runs: dict[str, ChainRange]
+    ranges: dict[str, ChainRange]
     faults: list[ChainFault]
 
 
@@ -157,11 +157,9 @@ def _find_faults(
         yield f"record {number} was changed"
     if anchored_hash is not None and anchored_hash != record.link.hash:
         yield f"is another record {number} than the cluster knows"
-    previous_link = (
-        ChainLink() if chain_range is None and number == 1 else None if chain_range is None else chain_range.last
-    )
-    if previous_link is None:
-        return
+    if chain_range is None and number != 1:
+        return  # the preceding record is in an earlier file
+    previous_link = ChainLink() if chain_range is None else chain_range.last
     if number <= previous_link.number:
         yield f"record {number} is repeated after {previous_link.number}"
     elif number > previous_link.number + 1:

@@ -19,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")
 
-_FORMAT: Final = 4
+_OPTION_CHANGE_FORMAT: Final = 4
 """Older nodes do not notice that the options of an enabled device changed."""
 
 
@@ -41,7 +41,7 @@ class DeviceDeclaration:
 
 
 class DeclaredDevices:
-    """Keeps the device table in line with this node's stanzas."""
+    """Reconciles the device table with this node's stanzas."""
 
     def __init__(self, table: DeviceTable, declarations: Collection[DeviceDeclaration]) -> None:
         self.by_path = {declaration.path: declaration for declaration in declarations}
@@ -119,7 +119,7 @@ class DeclaredDevices:
         self, devices: Mapping[str, AuditDevice], removed_paths: Collection[str], failures: list[str]
     ) -> dict[str, AuditDevice]:
         """Return the table with the stanzas applied. Append a message to `failures` for each one that cannot be."""
-        # A device from the API outlives a stanza that had its path but never took effect.
+        # Removing a stanza that never took effect must not disable a device that the API enabled at the same path.
         merged = {
             path: device for path, device in devices.items() if not (device.is_declared and path in removed_paths)
         }
@@ -139,10 +139,10 @@ class DeclaredDevices:
             require_free_path(declaration.path, devices)
             device = create_device(declaration.path, declaration.type, "", options, local=False)
         is_same_format = parse_entry_format(device.options) == parse_entry_format(options)
-        if not is_same_format and not self._table.barrier.is_format_readable(_FORMAT):
+        if not is_same_format and not self._table.barrier.is_format_readable(_OPTION_CHANGE_FORMAT):
             raise BadRequest(
-                f"changing what its records contain needs storage format {_FORMAT}, which not all nodes of this cluster"
-                " support yet: upgrade them, then reload"
+                f"changing what its records contain needs storage format {_OPTION_CHANGE_FORMAT}, which not all nodes"
+                " of this cluster support yet: upgrade them, then reload"
             )
         return replace(
             device,

@@ -22,7 +22,7 @@ DELIVERY_DELAY_SECONDS: Final = 0.2
 """The delay between deliveries under a steady load. A delivery costs more than a request, whatever its size."""
 
 BURST_DELIVERIES: Final = 25
-"""The deliveries after a quiet period that follow each other closely, so that an operator sees a command right away."""
+"""The burst size after an idle period, so that an operator sees the record of a command right away."""
 
 _DELAY_SECONDS_MIN: Final = 0.005
 
@@ -62,7 +62,10 @@ class DeviceDelivery:
         """The device has received every record before this position."""
         self.last_error = ""
         """Why the last delivery failed; empty if it succeeded."""
-        self._device, self._create_sink, self._spool, self._on_delivered = device.uuid, create_sink, spool, on_delivered
+        self._device_id = device.uuid
+        self._create_sink = create_sink
+        self._spool = spool
+        self._on_delivered = on_delivered
         self._sink: Sink | None = None
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit-device")
         self._wake_event = asyncio.Event()
@@ -74,9 +77,8 @@ class DeviceDelivery:
             spool.directory / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
         )
         stored_position = os.pread(self._position_file, _POSITION_FORMAT.size, 0)
-        if (
-            len(stored_position) == _POSITION_FORMAT.size and _POSITION_FORMAT.unpack(stored_position) <= spool.end
-        ):  # otherwise it is from another spool
+        # A position beyond the end of the spool belongs to an earlier spool.
+        if len(stored_position) == _POSITION_FORMAT.size and _POSITION_FORMAT.unpack(stored_position) <= spool.end:
             self.position = SpoolPosition(*_POSITION_FORMAT.unpack(stored_position))
 
     @property
@@ -158,7 +160,7 @@ class DeviceDelivery:
 
     def _deliver_chunk(self, sink: Sink) -> SpoolPosition:
         """Deliver the next chunk of the spool, and return the position after it."""
-        lines, position = self._spool.read(self._device, self.position)
+        lines, position = self._spool.read(self._device_id, self.position)
         if lines:
             sink.write(lines)
         os.pwrite(self._position_file, _POSITION_FORMAT.pack(*position), 0)
@@ -167,4 +169,4 @@ class DeviceDelivery:
     def _close_position_file(self, is_disabled: bool) -> None:
         os.close(self._position_file)
         if is_disabled:
-            (self._spool.directory / f"{self._device}.fed").unlink(missing_ok=True)
+            (self._spool.directory / f"{self._device_id}.fed").unlink(missing_ok=True)

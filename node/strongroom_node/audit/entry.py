@@ -44,7 +44,7 @@ class EntryFormat(NamedTuple):
 class _CommonPart(msgspec.Struct, frozen=True, array_like=True):
     """The part of an entry that all requests from one caller to one mount share.
 
-    It is valid while the first three fields match the request. The other fields are encoded JSON.
+    It is valid while the first four fields match the request. The other fields are encoded JSON.
     """
 
     caller: TokenEntry | None
@@ -90,7 +90,7 @@ class EntryBuilder:
     def __init__(self, hasher: Hasher, entry_format: EntryFormat) -> None:
         self.hasher = hasher
         self._entry_format = entry_format
-        self._common: dict[tuple[object, ...], _CommonPart] = {}
+        self._common_parts: dict[tuple[object, ...], _CommonPart] = {}
         self._cached_data: dict[str, _CachedData] = {}
 
     def build_shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
@@ -102,7 +102,7 @@ class EntryBuilder:
         # A token that Vault signed has many forms, and the cached part contains the hash of one.
         token_id = caller and (self.hasher.hash_text(request.token) if caller.has_signed_form else caller.key)
         key = (token_id, mount.uuid if mount else request.namespace, request.granting_policies)
-        common = self._common.get(key)
+        common = self._common_parts.get(key)
         if (
             common is None
             or common.caller is not caller
@@ -193,9 +193,9 @@ class EntryBuilder:
             _encode(shared_response)[:-1] + b"," if shared_response else b"{",
         )
         if request.is_allowed:
-            if len(self._common) >= COMMON_CACHE_SIZE:
-                del self._common[next(iter(self._common))]
-            self._common[key] = common
+            if len(self._common_parts) >= COMMON_CACHE_SIZE:
+                del self._common_parts[next(iter(self._common_parts))]
+            self._common_parts[key] = common
         return common
 
     def _format_request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
@@ -366,5 +366,5 @@ def _elide_list_keys(data: dict[str, Any]) -> dict[str, Any]:
 
 
 def _is_secret_header(name: str) -> bool:
-    """Return whether a lowercase header name is that of a credential, which is hashed whatever the settings say."""
+    """Return whether a lowercase header name is that of a credential, which is hashed regardless of the settings."""
     return name in _SECRET_HEADERS or name.startswith(PARAMETER_PREFIX.lower())

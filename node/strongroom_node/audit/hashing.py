@@ -17,17 +17,17 @@ PREFIX: Final = "hmac-sha256:"
 SALT_BYTES: Final = 32
 _BLOCK_BYTES: Final = 64
 SALT_BYTES_MAX: Final = _BLOCK_BYTES
-_PLAIN: Final = frozenset({type(None), bool, int, float})
-_SCALARS: Final = _PLAIN | {str}
-_LISTS: Final = frozenset({list, tuple})
+_UNHASHED_TYPES: Final = frozenset({type(None), bool, int, float})
+_SCALAR_TYPES: Final = _UNHASHED_TYPES | {str}
+_LIST_TYPES: Final = frozenset({list, tuple})
 _RAW: Final = msgspec.Raw
 _decode: Final = msgspec.json.Decoder().decode
 _encode_msgpack: Final = msgspec.msgpack.Encoder().encode
 WHOLE_OBJECT_KEY: Final = "hmac_of_all"
 """The key of the single HMAC that replaces an object with more than `VALUES_MAX` values."""
 
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)")
-_TIME_CHARACTERS_MAX: Final = 35
+_TIMESTAMP_PATTERN: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)")
+_TIMESTAMP_CHARACTERS_MAX: Final = 35
 
 
 VALUES_MAX: Final = 10_000
@@ -86,16 +86,16 @@ class Hasher:
                         if name in unhashed_keys or (item[10:11] == "T" and is_timestamp(item))
                         else hash_text(item)
                     )
-                elif kind in _PLAIN or (
-                    name in unhashed_keys and kind in _LISTS and all(type(element) is str for element in item)
+                elif kind in _UNHASHED_TYPES or (
+                    name in unhashed_keys and kind in _LIST_TYPES and all(type(element) is str for element in item)
                 ):
                     hashed[name] = item
                 else:
                     hashed[name] = self.hash_tree(item, unhashed_keys)
             return hashed
-        if kind in _PLAIN:
+        if kind in _UNHASHED_TYPES:
             return value
-        if kind in _LISTS:
+        if kind in _LIST_TYPES:
             return [self.hash_tree(item, unhashed_keys) for item in value]
         value_text = str(value)
         return value_text if is_timestamp(value_text) else self.hash_text(value_text)
@@ -126,14 +126,14 @@ def _count_values(value: Any) -> int:
     total = 0
     for item in queue:  # the list grows during iteration
         kind = type(item)
-        if kind in _SCALARS:
+        if kind in _SCALAR_TYPES:
             continue
         if kind is dict:
             total += len(item)
             queue += item.values() if total <= VALUES_MAX else ()
         elif kind is _RAW:
             total += count(bytes(item), b",", VALUES_MAX + 1)
-        elif kind in _LISTS:
+        elif kind in _LIST_TYPES:
             total += len(item)
             queue += item if total <= VALUES_MAX else ()
     return total
@@ -141,4 +141,4 @@ def _count_values(value: Any) -> int:
 
 def is_timestamp(value: str) -> bool:
     """Return whether a string is an RFC 3339 timestamp. Vault does not hash those either."""
-    return len(value) <= _TIME_CHARACTERS_MAX and _TIME.fullmatch(value) is not None
+    return len(value) <= _TIMESTAMP_CHARACTERS_MAX and _TIMESTAMP_PATTERN.fullmatch(value) is not None

@@ -89,7 +89,8 @@ class AuditManager:
         self.table = DeviceTable(barrier)
         self.declared = DeclaredDevices(self.table, rules.declared)
         self.anchors = AnchorStore(barrier, now)
-        self._barrier, self._send_to_active = barrier, send_links
+        self._barrier = barrier
+        self._send_to_active = send_links
         self._is_temporary = directory is None
         if directory is None:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
@@ -101,9 +102,9 @@ class AuditManager:
         self._loaded_devices: Mapping[str, AuditDevice] = {}
         self._latest_devices: Mapping[str, AuditDevice] = {}
         """The enabled devices by ID, for delivery, which continues while the barrier is sealed."""
-        self._changed = asyncio.Event()
+        self._devices_changed = asyncio.Event()
         self._maintenance_task: asyncio.Task[None] | None = None
-        self._links: list[ReportedLink] = []
+        self._pending_links: list[ReportedLink] = []
         self._reported_links: list[ReportedLink] = []
         self._anchored_at = 0.0
 
@@ -122,7 +123,7 @@ class AuditManager:
     async def prepare_for_seal(self) -> None:
         """Send the latest links and drop the cached salts before the barrier is sealed."""
         with suppress(TimeoutError, StorageError, RequestError):
-            self._links = self._collect_latest_links()
+            self._pending_links = self._collect_latest_links()
             async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
                 await self._send_links()
         self.broker.clear_salts()
@@ -165,7 +166,7 @@ class AuditManager:
         if not parse_flag(options, "skip_test"):
             await asyncio.to_thread(probe_sink, sink)
         await self.table.add(device)
-        self._changed.set()
+        self._devices_changed.set()
         _log.info("audit device enabled", device=device.path, type=device.type)
 
     async def disable(self, path: str) -> None:
@@ -176,7 +177,7 @@ class AuditManager:
         if path in self.declared.by_path and path in self.table.all():
             raise BadRequest("cannot disable configuration-managed audit device")
         await self.table.remove(path)
-        self._changed.set()
+        self._devices_changed.set()
 
     def reload(self, rules: DeviceRestrictions) -> None:
         """Apply a new configuration, and reopen the files and connections of all devices, as log rotation requires."""
@@ -197,11 +198,11 @@ class AuditManager:
         for delivery, _ in self._deliveries.values():
             delivery.wake()
         if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
-            self._changed.set()
+            self._devices_changed.set()
 
     async def _run_maintenance(self) -> None:
         while True:
-            self._changed.clear()
+            self._devices_changed.clear()
             try:
                 if self.spool.is_full:
                     self.spool.update_is_full()
@@ -212,12 +213,12 @@ class AuditManager:
                         self.declared.report_missing()
                         await self._send_links()
                     # Sent on a later iteration, by which time a healthy device has these records.
-                    self._links = self._collect_latest_links()
+                    self._pending_links = self._collect_latest_links()
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit maintenance failed", error=type(error).__name__, reason=str(error)[:200])
             with suppress(TimeoutError):
                 async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
-                    await self._changed.wait()
+                    await self._devices_changed.wait()
 
     def _reconcile_deliveries(self, devices: Mapping[str, AuditDevice]) -> None:
         """Start deliveries for newly enabled devices, restart failed ones, and stop those of disabled devices."""
@@ -230,14 +231,15 @@ class AuditManager:
             _log.info("audit device disabled", device=delivery.path, behind_seconds=round(delivery.lag_seconds))
         previous_devices, self._latest_devices = self._latest_devices, enabled
         for uuid, device in enabled.items():
-            current = self._deliveries.get(uuid)
-            if current is not None and device != previous_devices.get(uuid):
-                current[0].reopen()
-            if current is not None and current[1].done():
-                _log.error("audit delivery task failed", device=device.path, error=str(current[1].exception())[:200])
-                current[0].close(is_disabled=False)
-                current = None
-            if current is None:
+            if uuid not in self._deliveries:
+                self._start_device_delivery(device)
+                continue
+            delivery, task = self._deliveries[uuid]
+            if device != previous_devices.get(uuid):
+                delivery.reopen()
+            if task.done():
+                _log.error("audit delivery task failed", device=device.path, error=str(task.exception())[:200])
+                delivery.close(is_disabled=False)
                 self._start_device_delivery(device)
         self._loaded_devices = devices
         self._trim_spool()
@@ -268,7 +270,7 @@ class AuditManager:
         return [ReportedLink(head.id, paths[uuid], *head.link) for uuid, head in heads.items() if uuid in paths]
 
     async def _send_links(self) -> None:
-        links = self._links
+        links = self._pending_links
         if links and links != self._reported_links:
             await self._send_to_active(links)
             self._reported_links = links

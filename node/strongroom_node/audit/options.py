@@ -7,8 +7,8 @@ from strongroom_node.audit.entry import EntryFormat
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
-_TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-_FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
+_TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE_VALUES: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
 PREFIX_CHARACTERS_MAX: Final = 128
 
 
@@ -17,9 +17,9 @@ def parse_flag(options: Mapping[str, str], name: str, *, default: bool = False) 
     text = options.get(name)
     if text is None:
         return default
-    if text not in _TRUE | _FALSE:
+    if text not in _TRUE_VALUES | _FALSE_VALUES:
         raise BadRequest(f'option "{name}" must be true or false')
-    return text in _TRUE
+    return text in _TRUE_VALUES
 
 
 def parse_seconds(options: Mapping[str, str], name: str, default: float, seconds_max: float) -> float:
@@ -30,7 +30,7 @@ def parse_seconds(options: Mapping[str, str], name: str, default: float, seconds
     try:
         value = parse_duration(text)
     except DurationInvalid:
-        raise BadRequest(f'option "{name}" is no duration') from None
+        raise BadRequest(f'option "{name}" is not a duration') from None
     if not 0 < value <= seconds_max:
         raise BadRequest(f'option "{name}" must be above 0 and at most {seconds_max:.0f} seconds')
     return value

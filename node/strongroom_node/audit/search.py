@@ -31,7 +31,7 @@ NAMESPACE_DEPTH_MAX: Final = 8
 
 
 class SearchQuery(msgspec.Struct, frozen=True):
-    """What one node searches for. A path that ends with `*` is a prefix. Times are Unix seconds, and 0 if open."""
+    """What one node searches for. A path that ends with `*` is a prefix. Times are Unix seconds, and 0 if unbounded."""
 
     device: str
     paths: tuple[str, ...]
@@ -182,12 +182,12 @@ def _read_blocks_backwards(file: int, end: int) -> Iterator[tuple[int, bytes]]:
     while end > 0:
         start = max(end - size, 0)
         block = os.pread(file, end - start, start)
-        first_line = block.find(b"\n", 0, -1) + 1 if start else 0
-        if start and not first_line:
+        first_line_start = block.find(b"\n", 0, -1) + 1 if start else 0
+        if start and not first_line_start:
             size *= 2
             continue
-        end, size = start + first_line, BLOCK_BYTES
-        yield end, block[first_line:]
+        end, size = start + first_line_start, BLOCK_BYTES
+        yield end, block[first_line_start:]
 
 
 def _select_lines(block: bytes, needles: set[bytes]) -> list[tuple[int, bytes]]:

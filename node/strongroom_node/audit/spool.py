@@ -35,10 +35,10 @@ A write that does not grow the file syncs no metadata, which halves its CPU time
 """
 
 _PADDED_WRITE_BYTES_MAX: Final = PADDING_BYTES // 4
-_BACKLOG_BYTES: Final = 4 * SEGMENT_BYTES
-_READ_BYTES: Final = 1 << 20
-_SUFFIX: Final = ".log"
-_FLAGS: Final = os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW
+_BACKLOG_BYTES: Final = 4 * SEGMENT_BYTES  # a larger spool must leave `FREE_BYTES_MIN` free
+_READ_CHUNK_BYTES: Final = 1 << 20
+_SEGMENT_SUFFIX: Final = ".log"
+_OPEN_FLAGS: Final = os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 class SpoolPosition(NamedTuple):
@@ -85,9 +85,10 @@ class Spool:
         self.is_full = False
         """Whether the backlog is too large to accept more records. `update_is_full` updates it."""
         # O_DSYNC writes and syncs in one system call. With two calls, the thread would wait for the GIL in between.
-        self._flags = _FLAGS | (0 if volatile else os.O_DSYNC)
-        self._segment_bytes, self._bytes_max = segment_bytes, bytes_max
-        self._sizes: dict[int, int] = {}
+        self._flags = _OPEN_FLAGS | (0 if volatile else os.O_DSYNC)
+        self._segment_bytes = segment_bytes
+        self._bytes_max = bytes_max
+        self._segment_sizes: dict[int, int] = {}
         self._sizes_lock = Lock()
         self._file = -1
         self._is_torn = False
@@ -98,11 +99,11 @@ class Spool:
     def open(self) -> None:
         """Recover the segments of a previous process, or create the directory. Raises OSError."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        numbers = sorted(int(path.stem) for path in self.directory.glob(f"*{_SUFFIX}") if path.stem.isdigit())
-        self._sizes = {number: self._get_segment_path(number).stat().st_size for number in numbers}
+        numbers = sorted(int(path.stem) for path in self.directory.glob(f"*{_SEGMENT_SUFFIX}") if path.stem.isdigit())
+        self._segment_sizes = {number: self._get_segment_path(number).stat().st_size for number in numbers}
         while numbers and not self._recover_segment(numbers[-1]):
             self._get_segment_path(numbers[-1]).unlink()  # a crash interrupted its creation
-            del self._sizes[numbers.pop()]
+            del self._segment_sizes[numbers.pop()]
 
     def _recover_segment(self, number: int) -> bool:
         """Recover the chain heads from a segment and truncate a torn write. Return False if the header is torn."""
@@ -127,7 +128,7 @@ class Spool:
         if valid_end < len(raw):
             os.truncate(path, valid_end)
         self.heads, self.end = heads, SpoolPosition(number, valid_end)
-        self._sizes[number] = valid_end
+        self._segment_sizes[number] = valid_end
         self._file = os.open(path, self._flags)
         return True
 
@@ -143,7 +144,7 @@ class Spool:
     def size(self) -> int:
         """Return the size on disk in bytes."""
         with self._sizes_lock:
-            return sum(self._sizes.values())
+            return sum(self._segment_sizes.values())
 
     def update_is_full(self) -> None:
         """Update `is_full` from the size of the spool and the free space."""
@@ -202,7 +203,7 @@ class Spool:
         end = offset + len(data)
         if self._is_torn:
             self._truncate_to_end()
-        is_growing = end > self._sizes[segment]
+        is_growing = end > self._segment_sizes[segment]
         if is_growing and len(data) <= _PADDED_WRITE_BYTES_MAX:
             data += bytes(max(min(PADDING_BYTES, self._segment_bytes - end), 0))  # a full segment ends with a record
         self._is_torn = True
@@ -224,7 +225,7 @@ class Spool:
 
     def _set_size(self, segment: int, size: int) -> None:
         with self._sizes_lock:
-            self._sizes[segment] = size
+            self._segment_sizes[segment] = size
 
     def drop_chain(self, device: str) -> None:
         """Drop the chain of a disabled device when the next segment starts."""
@@ -236,7 +237,7 @@ class Spool:
         """Read about 1 MiB from `position`. Return the device's lines in it and the next position. Raises OSError."""
         end = self.end
         with self._sizes_lock:
-            position = max(position, SpoolPosition(min(self._sizes, default=0)))
+            position = max(position, SpoolPosition(min(self._segment_sizes, default=0)))
         line_prefix = device.encode() + b" "
         while position < end:
             segment, offset = position
@@ -253,7 +254,7 @@ class Spool:
             with self._get_segment_path(segment).open("rb") as file:
                 size = os.fstat(file.fileno()).st_size if end is None else end
                 file.seek(offset)
-                raw = file.read(max(min(size - offset, _READ_BYTES), 0))
+                raw = file.read(max(min(size - offset, _READ_CHUNK_BYTES), 0))
                 return raw if raw.endswith(b"\n") else raw + file.readline()
         except FileNotFoundError:
             return b""
@@ -264,12 +265,12 @@ class Spool:
         Raises OSError.
         """
         with self._sizes_lock:
-            numbers = [number for number in self._sizes if number < min(position.segment, self.end.segment)]
+            numbers = [number for number in self._segment_sizes if number < min(position.segment, self.end.segment)]
             for number in sorted(numbers):
                 self._get_segment_path(number).unlink(missing_ok=True)
-                del self._sizes[number]
+                del self._segment_sizes[number]
         if numbers:
             self.update_is_full()
 
     def _get_segment_path(self, number: int) -> Path:
-        return self.directory / f"{number:016d}{_SUFFIX}"
+        return self.directory / f"{number:016d}{_SEGMENT_SUFFIX}"

@@ -44,7 +44,7 @@ class SpoolWriter:
         self._on_written = on_written
         self._batch: list[tuple[str, bytes]] = []
         self._future: WriteFuture | None = None
-        self._writing: asyncio.Future[float] | None = None
+        self._background_write: asyncio.Future[float] | None = None
         self._sync_speed = SyncSpeed()
         self._executor: ThreadPoolExecutor | None = None
         self._failed_at = self._logged_at = float("-inf")
@@ -62,14 +62,14 @@ class SpoolWriter:
             return rejected
         self._batch.extend(records)
         future = self._future = self._future or WriteFuture()
-        if self._writing is None:
+        if self._background_write is None:
             self._flush_batch()
         return future
 
     async def close(self) -> None:
         """Flush pending records and close the spool."""
-        while self._writing is not None:
-            await asyncio.wait([self._writing])
+        while self._background_write is not None:
+            await asyncio.wait([self._background_write])
             await asyncio.sleep(0)
         if self._executor is not None:
             self._executor.shutdown(wait=True)
@@ -93,8 +93,10 @@ class SpoolWriter:
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit")
-        self._writing = asyncio.get_running_loop().run_in_executor(self._executor, self._write_to_spool, encoded)
-        self._writing.add_done_callback(partial(self._handle_write_result, future))
+        self._background_write = asyncio.get_running_loop().run_in_executor(
+            self._executor, self._write_to_spool, encoded
+        )
+        self._background_write.add_done_callback(partial(self._handle_write_result, future))
 
     def _write_to_spool(self, encoded: EncodedRecords) -> float:
         started_at = perf_counter()
@@ -102,7 +104,7 @@ class SpoolWriter:
         return perf_counter() - started_at
 
     def _handle_write_result(self, future: WriteFuture, write_future: asyncio.Future[float]) -> None:
-        self._writing = None
+        self._background_write = None
         error = write_future.exception()
         if error is None:
             self._acknowledge_batch(future, write_future.result())

@@ -37,9 +37,9 @@ def test_intact_log_has_no_faults():
     report = chain.verify_lines(LOG, lambda _: ANCHORS, PREFIX)
     assert not report.faults
     assert report.records == 12
-    assert report.runs[ID].first == 1
-    assert report.runs[ID].last == ChainLink(12, LINKS[12])
-    assert report.runs[ID].last_anchored == 12
+    assert report.ranges[ID].first == 1
+    assert report.ranges[ID].last == ChainLink(12, LINKS[12])
+    assert report.ranges[ID].last_anchored == 12
 
 
 def test_missing_records_are_reported_by_number():
@@ -116,4 +116,4 @@ def test_first_record_of_a_chain_must_follow_the_initial_hash():
 
 
 def test_records_after_the_last_anchor_are_not_reported_as_verified():
-    assert chain.verify_lines(LOG, lambda _: {4: LINKS[4]}, PREFIX).runs[ID].last_anchored == 4
+    assert chain.verify_lines(LOG, lambda _: {4: LINKS[4]}, PREFIX).ranges[ID].last_anchored == 4

@@ -38,7 +38,7 @@ _SORTED_RECORD_SUFFIXES: Final = (b',"type":"request"}', b',"type":"response"}')
 """Vault sorts the keys of a record, so `time` is not the first and `type` is the last."""
 
 _BLOCK_BYTES: Final = 1 << 16
-_EXECUTABLE: Final = 0o111
+_EXECUTE_BITS: Final = 0o111
 
 
 class PathNotAllowed(BadRequest):
@@ -101,7 +101,7 @@ def _parse_mode(options: Mapping[str, str]) -> int | None:
         mode = int(text, 8)
     except ValueError:
         raise BadRequest('option "mode" must be an octal number') from None
-    if mode & _EXECUTABLE or not 0 <= mode <= 0o777 or (mode and not mode & stat.S_IWUSR):
+    if mode & _EXECUTE_BITS or not 0 <= mode <= 0o777 or (mode and not mode & stat.S_IWUSR):
         raise BadRequest('option "mode" must be writable by the owner and must not be executable')
     return mode or None
 
@@ -110,7 +110,10 @@ class FileSink:
     """A sink that appends to a file. Several nodes on one host may share the file."""
 
     def __init__(self, directory: Path, parts: tuple[str, ...], mode: int | None, prefix: bytes) -> None:
-        self._directory, self._parts, self._mode, self._prefix = directory, parts, mode, prefix
+        self._directory = directory
+        self._path_parts = parts
+        self._mode = mode
+        self._prefix = prefix
         self._file = -1
         self._last_numbers: dict[str, int] = {}
         """The number of the latest record in the file, by chain."""
@@ -119,11 +122,11 @@ class FileSink:
         """See Sink."""
         if self._file >= 0:
             return
-        directory = open_subdirectory(self._directory, self._parts[:-1])
+        directory = open_subdirectory(self._directory, self._path_parts[:-1])
         try:
             # Reject symlinks, which could point anywhere, and do not block on a FIFO that has no reader.
             flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-            file = os.open(self._parts[-1], flags, self._mode or MODE, dir_fd=directory)
+            file = os.open(self._path_parts[-1], flags, self._mode or MODE, dir_fd=directory)
         finally:
             os.close(directory)
         try:
@@ -160,7 +163,7 @@ class FileSink:
     def _has_moved(self) -> bool:
         """Return whether the file was renamed or deleted, so that further records would go unnoticed."""
         try:
-            path_stat = self._directory.joinpath(*self._parts).lstat()
+            path_stat = self._directory.joinpath(*self._path_parts).lstat()
         except FileNotFoundError:
             return True
         return not os.path.samestat(path_stat, os.fstat(self._file))
@@ -169,7 +172,7 @@ class FileSink:
         """Raise SinkFailed unless the file is safely owned and is either empty or starts like an audit log."""
         stat_result = os.fstat(file)
         is_safely_owned = stat_result.st_uid in {os.geteuid(), 0} and stat_result.st_nlink == 1
-        if not stat.S_ISREG(stat_result.st_mode) or stat_result.st_mode & _EXECUTABLE or not is_safely_owned:
+        if not stat.S_ISREG(stat_result.st_mode) or stat_result.st_mode & _EXECUTE_BITS or not is_safely_owned:
             raise SinkFailed(
                 "file_path must be a regular, non-executable file that this user owns, with no other hard links"
             )

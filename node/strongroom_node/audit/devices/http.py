@@ -59,7 +59,8 @@ class HTTPSink:
     """A sink for a log collector. It is called on a thread, and its requests run on the event loop."""
 
     def __init__(self, uri: str, headers: dict[str, str], ca_cert: str, prefix: bytes) -> None:
-        self._uri, self._prefix = uri, prefix
+        self._uri = uri
+        self._prefix = prefix
         self._headers = {"Content-Type": _CONTENT_TYPE, **headers}
         self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
@@ -98,4 +99,4 @@ class HTTPSink:
             )
             return asyncio.run_coroutine_threadsafe(request, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
         except (WebFailed, TimeoutError) as error:
-            raise SinkFailed(str(error) or "no answer") from error
+            raise SinkFailed(str(error) or "no response") from error

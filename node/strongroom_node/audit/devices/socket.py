@@ -24,7 +24,7 @@ WRITE_TIMEOUT_SECONDS_MAX: Final = 30.0
 DATAGRAM_BYTES_MAX: Final = 65_000
 """The largest datagram that UDP and most local sockets support. Longer records are truncated."""
 
-_POLL_SECONDS: Final = 0.002
+_POLL_INTERVAL_SECONDS: Final = 0.002
 
 Address = tuple[str, int] | str
 
@@ -133,7 +133,7 @@ class StreamSink(_SocketSink):
         while struct.unpack("i", fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4)))[0]:
             if time.monotonic() > deadline:
                 raise TimeoutError
-            time.sleep(_POLL_SECONDS)
+            time.sleep(_POLL_INTERVAL_SECONDS)
 
     def close(self) -> None:
         """See Sink."""
@@ -160,7 +160,7 @@ def _open_socket(address: Address, kind: socket.SocketKind, timeout: float) -> s
     try:
         addresses = socket.getaddrinfo(*address, type=kind)
     except UnicodeError as error:
-        raise OSError("this can be no name of a host") from error
+        raise OSError("invalid host name") from error
     for family, _, _, _, socket_address in addresses[:-1]:
         with suppress(OSError):
             return _connect_to_address(family, socket_address, kind, timeout)

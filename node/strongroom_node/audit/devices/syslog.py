@@ -25,7 +25,7 @@ FACILITIES: Final = {
         )
     )
 }  # fmt: skip
-_INFO: Final = 6
+_SEVERITY_INFO: Final = 6
 
 
 def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) -> Sink:
@@ -35,7 +35,7 @@ def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) ->
         raise BadRequest(f'invalid syslog facility: "{facility[:40]}"')
     if len(tag) > TAG_CHARACTERS_MAX or not tag.isascii() or not tag.replace("-", "").replace("_", "").isalnum():
         raise BadRequest('option "tag" must consist of letters, digits, dashes and underscores')
-    return SyslogSink(partial(_frame_message, FACILITIES[facility] * 8 + _INFO, tag, parse_prefix(options)))
+    return SyslogSink(partial(_frame_message, FACILITIES[facility] * 8 + _SEVERITY_INFO, tag, parse_prefix(options)))
 
 
 def _frame_message(priority: int, tag: str, prefix: bytes, line: bytes) -> bytes:

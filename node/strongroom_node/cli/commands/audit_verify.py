@@ -82,7 +82,7 @@ def _verify_log(context: Context) -> int:
             "last": chain_range.last.number,
             "known_to": chain_range.last_anchored,
         }
-        for chain, chain_range in report.runs.items()
+        for chain, chain_range in report.ranges.items()
     ]
     if context.format != "table":
         print_value(context, {"chains": rows, "faults": faults, "records": report.records})

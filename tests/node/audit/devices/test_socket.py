@@ -45,7 +45,7 @@ def test_udp_sends_one_truncated_datagram_per_record():
 
 
 def test_invalid_hostname_fails_the_write():
-    with pytest.raises(SinkFailed, match="no name of a host"):
+    with pytest.raises(SinkFailed, match="invalid host name"):
         create_sink("socket", {"address": "a..b:9"}, AllowedDirectories()).write([b"one"])
 
 
