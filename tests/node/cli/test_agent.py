@@ -9,7 +9,7 @@ from strongroom_node.agent.plan import load_plan
 from strongroom_node.cli.completion import list_candidates
 
 
-def test_a_configuration_is_required(strongroom):
+def test_agent_fails_without_the_config_flag(strongroom):
     outcome = strongroom("agent")
     assert (outcome.code, outcome.err) == (1, "Must specify at least one config path using -config\n")
 

@@ -34,7 +34,7 @@ def test_intact_log_is_verified(strongroom, log):
     assert f"Not in these files: chain {OTHER}" in outcome.err
 
 
-def test_a_terminal_shows_the_progress_of_each_file(strongroom, log):
+def test_audit_verify_shows_the_progress_of_each_file_on_a_terminal(strongroom, log):
     progress = strongroom("audit", "verify", *map(str, log), is_terminal=True).err
     assert "\rStep 1 of 2: Verifying: 33%" in progress
     assert "\rStep 2 of 2: Verifying: 50%" in progress

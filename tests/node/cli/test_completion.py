@@ -82,7 +82,9 @@ def test_file_arguments_are_completed_from_the_file_system(strongroom, tmp_path:
     assert strongroom(COMP_LINE=f"{line}/none").out == ""
 
 
-def test_install_distinguishes_a_missing_shell_file_from_an_installed_one(strongroom, tmp_path: Path) -> None:
+def test_autocomplete_install_fails_without_a_shell_file_and_succeeds_if_already_installed(
+    strongroom, tmp_path: Path
+) -> None:
     outcome = strongroom("-autocomplete-install")
     assert (outcome.code, "has no .bashrc" in outcome.err) == (1, True)
     (tmp_path / ".bashrc").write_text("")

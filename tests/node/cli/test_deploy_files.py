@@ -34,7 +34,7 @@ def test_runbooks_and_the_manual_link_only_to_files_that_were_written(strongroom
     assert not [target for target in targets if not (target.exists() and target.is_relative_to(tmp_path))]
 
 
-def test_a_directory_with_files_is_left_unchanged(strongroom, tmp_path):
+def test_non_empty_target_directory_is_rejected_and_left_unchanged(strongroom, tmp_path):
     (tmp_path / "README.md").write_text("edited")
     outcome = strongroom("deploy-files", str(tmp_path))
     assert (outcome.code, "is not empty" in outcome.err) == (1, True)

@@ -106,7 +106,7 @@ def test_an_aborted_drill_fails_with_the_servers_reason(strongroom, vault):
     assert "aborted: another node failed: n2" in outcome.out
 
 
-def test_errors_never_use_the_exit_code_of_a_pending_plan(strongroom, vault):
+def test_rejected_drill_and_invalid_connection_flags_exit_with_1(strongroom, vault):
     vault.reason = "a snapshot is being restored"
     outcome = run_drill(strongroom)
     assert (outcome.code, outcome.err) == (1, "Drill rejected: a snapshot is being restored.\n")
@@ -131,7 +131,7 @@ def test_a_denied_first_write_cancels_the_drill(strongroom, vault):
 @pytest.mark.parametrize(
     "words", [["kill"], ["silence", "-seconds=31"], ["step-down", "-seconds=3"], ["silence", "-max-gap=0"]]
 )
-def test_bad_arguments_send_nothing(strongroom, vault, words):
+def test_invalid_drill_arguments_send_no_request(strongroom, vault, words):
     assert strongroom("operator", "drill", *words, "-yes").code == 1
     assert vault.requests == []
 

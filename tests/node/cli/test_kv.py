@@ -52,7 +52,7 @@ def test_kv_get_prints_path_metadata_and_data(strongroom, v2: FakeVault) -> None
     assert v2.paths()[-1] == "GET secret/data/shared/app?version=1"
 
 
-def test_get_deleted_version_shows_metadata(strongroom, v2: FakeVault) -> None:
+def test_kv_get_of_a_deleted_version_prints_only_its_metadata(strongroom, v2: FakeVault) -> None:
     v2.add_response("GET", "secret/data/b", {"data": {"data": None, "metadata": METADATA}}, status=404)
     outcome = strongroom("kv", "get", "secret/b")
     assert (outcome.code, outcome.out) == (0, "== Secret Path ==\nsecret/data/b\n\n" + METADATA_TABLE + "\n")

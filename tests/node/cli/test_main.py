@@ -156,7 +156,7 @@ def test_unparsed_flag_after_arguments_gets_a_warning(strongroom, vault: FakeVau
     assert vault.requests[0].json == {"a": "b", "-c": "d"}
 
 
-def test_the_token_is_never_shown(strongroom, vault: FakeVault) -> None:
+def test_token_is_not_printed_in_errors_curl_strings_or_policy_output(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "x", {"errors": ["permission denied"]}, status=403)
     for words in (["read", "x"], ["read", "-output-curl-string", "x"], ["read", "-output-policy", "x"]):
         outcome = strongroom(*words, VAULT_TOKEN="hvs.verysecret")

@@ -32,12 +32,12 @@ def command(dev_server, tmp_path):
     return run_command
 
 
-def test_a_scan_lists_all_descendants(command):
+def test_namespace_scan_lists_all_descendants(command):
     assert command("namespace list").split() == ["Keys", "----", "a/"]
     assert json.loads(command("namespace scan -format=json")) == ["a/", "a/c/"]
 
 
-def test_limits_are_merged_and_shown_with_the_usage(command):
+def test_namespace_limit_updates_are_merged_and_printed_by_namespace_usage(command):
     command("namespace limit -max-bytes=2MiB -rate=50 a")
     command("namespace limit -max-namespaces=1 -rate=0 a")
     command("namespace limit -max-leases=7 a/c")
@@ -47,19 +47,19 @@ def test_limits_are_merged_and_shown_with_the_usage(command):
 
 
 @pytest.mark.parametrize("flag", ["", "-max-bytes=1.5GB", "-max-leases=-1", "-max-mounts=2MiB"])
-def test_an_invalid_limit_changes_nothing(command, flag):
+def test_invalid_namespace_limit_is_rejected_and_stores_no_quota(command, flag):
     assert (flag.partition("=")[0] or "at least one") in command(f"namespace limit {flag} a", 1)
     command("read sys/quotas/namespace/a", 2)
 
 
-def test_deletion_reports_missing_namespace_children_or_success(command):
+def test_namespace_delete_reports_a_missing_namespace_existing_children_or_success(command):
     assert "does not exist" in command("namespace delete absent")
     assert "child namespaces" in command("namespace delete a", 2)
     command.environment["VAULT_NAMESPACE"] += "/a"
     assert command("namespace delete -force c").startswith(("Success!", "Deletion of the namespace c/ has started"))
 
 
-def test_the_hint_after_a_denial_names_the_namespace(command):
+def test_permission_denied_hint_includes_the_namespace_flag(command):
     name = command.environment["VAULT_NAMESPACE"]
     command.environment["VAULT_TOKEN"] = command("token create -policy=default -field=token")
     hint = command("read sys/mounts", 2).partition("To see why: strongroom ")[2].splitlines()[0]

@@ -21,7 +21,7 @@ class Terminal(io.StringIO):
         return [line.rstrip() for line in self.getvalue().split("\r") if line]
 
 
-def test_without_a_terminal_a_line_is_printed_every_ten_seconds():
+def test_progress_is_printed_every_ten_seconds_without_a_terminal():
     log, clock = io.StringIO(), FakeClock(0.0)
     progress = ProgressLine(log, clock)
     progress.start_step(1, 2)
@@ -46,7 +46,7 @@ def test_without_a_terminal_a_line_is_printed_every_ten_seconds():
         (lambda line, _: line.show_wait("Restoring"), "Restoring: 10s elapsed"),
     ],
 )  # fmt: skip
-def test_a_line_has_the_count_the_rate_and_the_remaining_time(show, line):
+def test_progress_line_shows_the_count_the_rate_and_the_remaining_time(show, line):
     log, clock = io.StringIO(), FakeClock(0.0)
     progress = ProgressLine(log, clock)
     show(progress, 0)
@@ -55,7 +55,7 @@ def test_a_line_has_the_count_the_rate_and_the_remaining_time(show, line):
     assert log.getvalue() == line + "\n"
 
 
-def test_a_command_that_takes_under_ten_seconds_logs_nothing():
+def test_no_progress_is_logged_for_a_command_that_takes_under_ten_seconds():
     log, clock = io.StringIO(), FakeClock(0.0)
     with ProgressLine(log, clock) as progress:
         progress.show_bar("Reading", 0)
@@ -64,7 +64,7 @@ def test_a_command_that_takes_under_ten_seconds_logs_nothing():
     assert log.getvalue() == ""
 
 
-def test_a_line_is_printed_while_the_command_is_blocked():
+def test_progress_line_is_printed_while_the_command_is_blocked():
     written, clock = threading.Event(), FakeClock(0.0)
     log = io.StringIO()
     log.flush = written.set
@@ -75,7 +75,7 @@ def test_a_line_is_printed_while_the_command_is_blocked():
     assert log.getvalue() == "Restoring: 10s elapsed\n"
 
 
-def test_a_terminal_drops_frequent_updates_but_never_a_new_phase(tmp_path):
+def test_progress_updates_on_a_terminal_are_throttled_except_for_a_new_phase(tmp_path):
     terminal = Terminal()
     (tmp_path / "snapshot").write_bytes(bytes(1000))
     with ProgressLine(terminal, FakeClock(0.0)) as progress, (tmp_path / "snapshot").open("rb") as file:
@@ -99,7 +99,7 @@ def test_cleared_line_is_not_redrawn_during_a_prompt():
     assert terminal.list_lines() == ["Reading", ""]
 
 
-def test_a_line_never_wraps():
+def test_progress_line_is_truncated_to_the_terminal_width():
     terminal = Terminal()
     ProgressLine(terminal).show_bar("x" * 200, 0)
     assert terminal.list_lines() == ["x" * 79]
@@ -129,7 +129,7 @@ def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_pro
     assert terminal.list_lines()[0] == "Waiting for the server"
 
 
-def test_a_terminal_shows_nothing_before_the_delay():
+def test_progress_is_not_shown_on_a_terminal_until_its_delay_has_elapsed():
     terminal, clock = Terminal(), FakeClock(0.0)
     progress = ProgressLine(terminal, clock, delay_seconds=2)
     progress.show_wait("Waiting")

@@ -92,7 +92,9 @@ def test_save_to_a_missing_directory_is_reported(strongroom, vault: FakeVault) -
     assert outcome.err == "Error taking the snapshot: open /nodir/x: no such file or directory\n"
 
 
-def test_a_failed_save_leaves_the_old_file(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_failed_snapshot_save_does_not_overwrite_the_existing_file(
+    strongroom, vault: FakeVault, tmp_path: Path
+) -> None:
     vault.add_response("GET", "sys/storage/raft/snapshot", {"errors": ["no"]}, status=500)
     path = tmp_path / "backup.snap"
     path.write_text("old")
@@ -211,7 +213,9 @@ def test_invalid_download_is_left_as_an_incomplete_file(strongroom, vault: FakeV
         assert not (tmp_path / "a.snap").exists()
 
 
-def test_a_restore_follows_one_redirect_with_the_whole_file(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_restore_follows_at_most_one_redirect_and_uploads_the_whole_file_again(
+    strongroom, vault: FakeVault, tmp_path: Path
+) -> None:
     path = tmp_path / "a.snap"
     path.write_bytes(ARCHIVE)
     vault.add_response("PUT", "sys/storage/raft/snapshot", status=307, Location=f"{vault.address}/v1/there")

@@ -44,7 +44,7 @@ def test_symlink_at_the_token_path_is_not_followed(tmp_path: Path) -> None:
     assert path.read_text() == "hvs.abc"
 
 
-def test_newline_at_the_end_is_ignored(tmp_path: Path) -> None:
+def test_trailing_newline_in_the_token_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / ".vault-token").write_text("hvs.abc\n")
     assert load_token_helper({"HOME": str(tmp_path)}).get() == "hvs.abc"
 

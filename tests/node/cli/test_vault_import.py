@@ -84,7 +84,9 @@ def strongroom(source, target, tmp_path):
     return run_import
 
 
-async def test_a_plan_writes_nothing_and_exits_with_2(strongroom, target, tmp_path):
+async def test_import_without_the_yes_flag_prints_the_plan_writes_nothing_and_exits_with_2(
+    strongroom, target, tmp_path
+):
     code, text = await strongroom()
     assert (code, {request.method for request in target.requests}) == (2, {"GET"})
     assert "  create    kv/a\n" in (tmp_path / "import.report").read_text()
@@ -101,7 +103,7 @@ async def test_the_targets_namespace_and_credentials_do_not_reach_the_source(str
     assert not [text for text in ("proxy-key", "totp:123", "new-team") if text in repr(source.requests)]
 
 
-async def test_a_terminal_shows_a_progress_bar(strongroom):
+async def test_import_shows_a_progress_bar_on_a_terminal(strongroom):
     _, text = await strongroom("-yes", stderr=Terminal())
     assert "\rStep 1 of 2: Copying secrets: 0%, 0 of 1 items [" in text
     assert "\rStep 2 of 2: Comparing secrets: 0%, 0 of 1 items [" in text
@@ -139,7 +141,7 @@ async def test_null_mfa_methods_is_not_reported_as_a_restriction(strongroom, sou
     assert "mfa_methods" not in (await strongroom())[1]
 
 
-async def test_an_earlier_copy_of_a_policy_that_now_needs_an_approval_is_reported_as_a_problem(
+async def test_import_fails_if_the_target_has_a_stale_copy_of_a_policy_that_now_needs_approval(
     strongroom, source, target
 ):
     plain = '# no control_group\npath "control_group" { mfa_methods = [] }'
@@ -186,7 +188,7 @@ async def test_summary_groups_omissions_by_reason_and_lists_audit_devices_and_ke
 
 
 @pytest.mark.parametrize("stored", [None, {"token_policies": ["admin"], "token_ttl": 60, "token_bound_cidrs": None}])
-async def test_a_null_from_the_source_is_never_sent(strongroom, source, target, stored):
+async def test_null_field_from_the_source_is_not_sent_to_the_target(strongroom, source, target, stored):
     fields = {"token_policies": "stringlist", "token_ttl": "duration", "token_bound_cidrs": "stringlist"}
     for server in (source, target):
         server.script("sys/auth", respond_with_data({"approle/": {"type": "approle", "accessor": "auth_1"}}))
@@ -248,7 +250,7 @@ async def test_secret_is_read_on_the_target_before_its_first_write_unless_the_mo
     assert json.loads(target.sent_to("sys/import/secret/v2/a")[0].body)["cas"] == ""
 
 
-async def test_a_conflict_names_neither_keys_nor_values(strongroom, target):
+async def test_conflict_is_reported_without_the_keys_or_values_of_the_secret(strongroom, target):
     target.script("kv/a", respond_with_data({"other": "value"}))
     code, text = await strongroom("-yes", "-format=json")
     assert (code, [entry["status"] for entry in json.loads(text)["problems"]]) == (1, ["conflict"])
@@ -362,7 +364,7 @@ async def test_the_address_of_a_ui_page_is_rejected_with_the_address_to_use(stro
     assert (code, text.endswith(f"must have no path, as in {source.address}\n")) == (1, True)
 
 
-async def test_the_hint_for_a_source_without_tls_names_its_flag(strongroom, monkeypatch):
+async def test_tls_error_from_a_plain_http_source_suggests_an_http_address_in_the_from_flag(strongroom, monkeypatch):
     monkeypatch.setattr("strongroom_node.cli.importer.servers.RETRIES_MAX", 0)
 
     async def reject(reader, writer):
@@ -377,7 +379,7 @@ async def test_the_hint_for_a_source_without_tls_names_its_flag(strongroom, monk
 
 
 @pytest.mark.integration
-async def test_the_source_has_its_own_tls_settings(strongroom, tmp_path):
+async def test_from_tls_flags_configure_the_connection_to_the_source(strongroom, tmp_path):
     ca = SampleCA(now=time.time() - 60)
     leaf, client = ca.issue("old", names=[x509.DNSName("old.example")], usages=(SERVER,)), ca.issue("import")
     files = {"ca": ca.pem, "server": leaf.pem + leaf.key_pem, "cert": client.pem, "key": client.key_pem}

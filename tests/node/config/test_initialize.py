@@ -22,14 +22,14 @@ def format_stanza(body):
     return f'initialize "a" {{\nrequest "b" {{\n{body}\n}}\n}}\n'
 
 
-def test_requests_keep_their_order_and_hide_their_data(tmp_path):
+def test_initialize_requests_are_loaded_in_order_and_their_repr_omits_the_data(tmp_path):
     requests = load_requests(tmp_path, ADMINISTRATOR + format_stanza(f'{READ}\ndata {{ secret = "{PASSWORD}" }}'))
     assert [request.name for request in requests] == ["policy", "method", "admin", "b"]
     assert requests[-1].fields["data"] == {"secret": PASSWORD}
     assert PASSWORD not in repr(requests)
 
 
-def test_json_form_gives_the_same_requests(tmp_path):
+def test_json_and_hcl_initialize_stanzas_parse_to_the_same_requests(tmp_path):
     document = {"initialize": [{"a": {"request": [{"b": {"operation": "read", "path": "sys/auth"}}]}}]}
     assert load_requests(tmp_path, json.dumps(document), "server.json") == load_requests(tmp_path, format_stanza(READ))
 

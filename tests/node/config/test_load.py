@@ -375,7 +375,7 @@ def test_every_service_registration_is_loaded():
     ]
 
 
-def test_only_a_missing_plugin_directory_gets_a_notice(tmp_path):
+def test_plugin_directory_gets_a_notice_only_if_it_does_not_exist(tmp_path):
     assert list_notices(BASE + f'plugin_directory = "{tmp_path}"\nplugin_file_uid = 1') == []
     assert list_notices(BASE + f'plugin_directory = "{tmp_path}/missing"') == [
         "plugin_directory is not a directory, so no plugin can run at f0.hcl:4:1"
@@ -528,5 +528,5 @@ def test_arbitrary_values_load_or_raise_config_invalid(tree):
         ),
     ],
 )
-def test_an_unused_setting_is_reported(name, text):
+def test_unused_setting_gets_a_notice_that_it_has_no_effect(name, text):
     assert any(line.startswith(name) and "has no effect" in line for line in list_notices(BASE + text))

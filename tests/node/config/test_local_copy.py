@@ -29,7 +29,7 @@ def choose(config, **environ):
     return Path(with_default_copy_path(config, environ).storage.path)
 
 
-def test_the_default_depends_on_database_and_listener_but_not_on_the_password(tmp_path):
+def test_default_directory_depends_on_database_and_listener_but_not_on_the_password(tmp_path):
     configs = [configure(), configure(8300), configure(url="postgres://u:pw@db/other"), configure(table="other")]
     assert len({choose(config) for config in configs}) == len(configs)
     assert choose(configure()).parent == tmp_path

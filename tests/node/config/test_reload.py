@@ -10,7 +10,7 @@ PLAIN = ListenerConfig(address="127.0.0.1:8300", tls_disable=True)
 OLD = ServerConfig(storage=StorageConfig("inmem"), listeners=(TLS, PLAIN))
 
 
-def test_reloadable_settings_exist():
+def test_every_reloadable_setting_is_a_declared_config_field():
     assert {declared.name for declared in fields(ServerConfig)} >= RELOADABLE_SETTINGS
     assert {declared.name for declared in fields(ListenerConfig)} >= RELOADABLE_LISTENER_SETTINGS
 

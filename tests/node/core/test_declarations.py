@@ -146,7 +146,7 @@ async def test_verbatim_capture_keeps_its_slashes():
         {"pattern": "a", "unauthenticated": True},
     ],
 )
-def test_verbatim_is_rejected_on_an_unsuitable_path(declaration):
+def test_invalid_path_declaration_with_verbatim_raises_value_error(declaration):
     with pytest.raises(ValueError, match="verbatim"):
         Path(**declaration, verbatim=True)
 

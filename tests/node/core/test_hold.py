@@ -45,7 +45,9 @@ async def expect_hold(node, operation, path, **fields):
     assert "sys/takeover/activate" in messages[0]
 
 
-async def test_leases_are_neither_created_nor_renewed_nor_abandoned_on_hold(node, prefix, accounts):
+async def test_lease_creation_renewal_and_forced_revocation_are_rejected_during_the_takeover_hold(
+    node, prefix, accounts
+):
     lease_id = (await node.request("read", f"{prefix}db/creds")).secret.lease_id
     await start_hold(node)
     await expect_hold(node, "read", f"{prefix}db/creds")

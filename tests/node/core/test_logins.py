@@ -13,7 +13,7 @@ async def create_external_group(node, accessor, name):
     await node.request("update", "identity/group-alias", name=name, mount_accessor=accessor, canonical_id=group)
 
 
-async def test_external_groups_follow_logins_and_renewals(node):
+async def test_external_group_memberships_are_updated_on_login_and_renewal(node):
     scripted, accessor = await mount_scripted(node)
     for name in ("staff", "ops"):
         await create_external_group(node, accessor, name)

@@ -14,7 +14,7 @@ async def node():
         yield started
 
 
-async def test_no_spelling_of_a_path_gets_more_access_than_another(node):
+async def test_equivalent_spellings_of_a_path_cannot_bypass_a_policy(node):
     """`make fuzz` tries a hundred thousand."""
     SpellingChecker(node.core).check_all(range(2000))
 
@@ -101,7 +101,7 @@ async def test_trailing_slash_does_not_address_the_same_secret(node):
         assert await node.request("read", path)
 
 
-async def test_grant_applies_to_one_case_if_names_are_case_sensitive(node):
+async def test_policy_path_matches_only_the_exact_case_if_case_sensitive_names_is_set(node):
     await node.policy("p", 'path "auth/ldap/users/Ann" { capabilities = ["update"] }')
     token = await node.token("p")
     await node.request("update", "auth/ldap/users/ann", token)

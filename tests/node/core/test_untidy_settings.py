@@ -53,7 +53,7 @@ CERTIFICATE = {"aws_public_cert": RSA_CERTIFICATE_PEM}
         ("", "sys/rotate/config", [{"enabled": None}], {"enabled": True}),
     ],
 )
-async def test_untidy_settings_read_back_as_in_vault(mount, path, writes, expected):
+async def test_noncanonical_setting_values_are_read_back_as_in_vault(mount, path, writes, expected):
     async with running_node() as node:
         if mount:
             await node.request("update", mount, type=mount.rpartition("/")[2])
@@ -63,7 +63,7 @@ async def test_untidy_settings_read_back_as_in_vault(mount, path, writes, expect
     assert {name: data[name] for name in expected} == expected
 
 
-async def test_null_on_the_path_of_secret_id_cidrs_does_not_lift_the_restriction():
+async def test_writing_null_to_secret_id_bound_cidrs_is_rejected_and_preserves_the_cidrs():
     async with running_node() as node:
         await node.request("update", "sys/auth/approle", type="approle")
         await node.request("update", "auth/approle/role/a", **CIDRS)

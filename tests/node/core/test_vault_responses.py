@@ -24,7 +24,7 @@ async def test_invalid_token_and_missing_permission_have_distinct_messages(node)
 
 
 @pytest.mark.parametrize(("path", "mount_type"), [("secret/config", "kv"), ("sys/mounts", "system")])
-async def test_the_envelope_names_the_mount_type(node, path, mount_type):
+async def test_response_envelope_includes_the_mount_type(node, path, mount_type):
     assert build_envelope_dict("id", await node.request("read", path))["mount_type"] == mount_type
 
 

@@ -40,7 +40,7 @@ expressions = st.recursive(
 
 
 @pytest.mark.parametrize(("text", "expected"), MATCHES.items())
-def test_each_operator_matches(text, expected):
+def test_each_filter_operator_evaluates_to_the_expected_result(text, expected):
     assert parse_filter(text)(EVENT) is expected
 
 
@@ -51,7 +51,7 @@ def test_operators_have_the_usual_precedence(expression):
 
 
 @given(st.text() | st.lists(st.sampled_from([*WORDS.split(), *MATCHES]), max_size=8).map(" ".join))
-def test_any_text_is_a_filter_or_a_bad_request(text):
+def test_arbitrary_filter_text_parses_or_raises_bad_request(text):
     with suppress(BadRequest):
         assert isinstance(parse_filter(text)(EVENT), bool)
 

@@ -57,7 +57,7 @@ async def test_reading_from_a_position_of_another_event_log_raises_events_lost(n
         read_types(node, generate_event_id(sequence))
 
 
-async def test_stopping_deletes_the_events_and_invalidates_positions(node):
+async def test_stop_recording_deletes_the_events_and_invalidates_positions(node):
     await node.log.start_recording()
     position = node.log.get_position()
     await node.log.stop_recording()

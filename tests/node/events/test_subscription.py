@@ -72,7 +72,7 @@ async def test_default_format_is_protobuf(node):
     assert decode_message(fields[1][0])[1] == [node.log.get_position().encode()]
 
 
-async def test_type_and_filter_select_events(node):
+async def test_subscriber_receives_only_events_that_match_its_event_type_and_filter(node):
     async with node.subscribe("root", "kv-v2/data-*", filter="data_path != secret/data/noise") as subscriber:
         await node.put("noise")
         await node.request("update", "secret/metadata/app", max_versions=2)
@@ -95,7 +95,7 @@ async def test_type_and_filter_select_events(node):
     ],
     ids=["no subscribe", "no list", "no types", "other types", "other path", "deny", "mfa"],
 )
-async def test_event_needs_list_subscribe_and_its_type_on_its_path(node, rule):
+async def test_event_is_delivered_only_if_a_policy_grants_list_subscribe_and_the_event_type(node, rule):
     token = await create_token(node, "", rule + format_policy("secret/data/visible", types=["kv-v2/*"]))
     async with node.subscribe(token) as subscriber:
         await node.put("hidden")
@@ -220,7 +220,7 @@ async def test_invalid_parameter_is_rejected_before_the_upgrade(node, query):
     assert await get_rejection_status(node, "root", **query) == 400
 
 
-async def test_subscriber_that_falls_out_of_the_window_is_notified(node, monkeypatch):
+async def test_subscription_closes_with_4410_if_it_lags_behind_the_retention_window(node, monkeypatch):
     monkeypatch.setattr(log_module, "WINDOW_EVENTS", 4)
     async with node.subscribe("root") as subscriber:
         with node.log.view.transaction() as tx:

@@ -68,7 +68,7 @@ async def test_invalid_frame_closes_only_its_connection(node, data, code):
         assert await other.receive_path() == "secret/data/app"
 
 
-async def test_client_that_does_not_read_is_notified_and_delays_no_other(node, monkeypatch):
+async def test_stalled_client_is_closed_with_4408_and_does_not_delay_other_subscribers(node, monkeypatch):
     monkeypatch.setattr(websocket, "STALL_SECONDS_MAX", 0.05)
     client = await node.edge.connect()
     await client.get(PATH, *HANDSHAKE)
@@ -113,7 +113,7 @@ frames = st.builds(
 
 
 @given(st.lists(frames | st.binary(max_size=16), max_size=8))
-async def test_any_input_gets_only_pongs_and_one_final_close(chunks):
+async def test_server_responds_to_arbitrary_bytes_only_with_pongs_and_at_most_one_close_frame(chunks):
     transport = RecordingTransport()
     connection = websocket.WebSocketConnection(transport)
     for chunk in chunks:

@@ -173,7 +173,7 @@ async def test_intent_check_fails_once_revocation_has_claimed_the_intent(harness
         await intent.check()
 
 
-async def test_dropping_an_intent_keeps_it_if_revocation_has_claimed_it(harness, owner):
+async def test_drop_does_not_delete_an_intent_that_revocation_has_claimed(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
     await harness.leases.revoker.claim_intents([harness.leases.get_stored(intent.lease_id)])

@@ -67,7 +67,7 @@ async def test_revoked_token_gets_no_lease(harness):
     assert harness.records() == []
 
 
-async def test_missing_or_last_use_token_is_rejected_before_creation(harness):
+async def test_intent_is_rejected_for_a_missing_token_or_a_token_on_its_last_use(harness):
     _, entry = await harness.token(num_uses=1)
     used = await harness.tokens.consume_use(entry)
     with pytest.raises(BadRequest, match="token had one use left"):
@@ -370,7 +370,7 @@ async def test_asynchronous_revocation_of_a_token_lease_revokes_the_token_immedi
     assert harness.tokens.lookup(token) is None
 
 
-async def test_tidy_revokes_only_the_leases_whose_token_is_gone(harness):
+async def test_tidy_revokes_only_the_leases_whose_token_no_longer_exists(harness):
     _, lost = await harness.token()
     _, live = await harness.token()
     _, batch = await harness.token(type="batch")

@@ -183,7 +183,7 @@ async def test_corrupt_engine_record_does_not_block_other_revocations(harness, o
     assert harness.leases.get(broken).attempts == 1
 
 
-async def test_an_irrevocable_lease_is_tried_once_a_day(harness, owner):
+async def test_revocation_of_an_irrevocable_lease_is_retried_once_a_day(harness, owner):
     lease_id = (await harness.lease(owner, ttl=10)).secret.lease_id
     harness.failing[lease_id] = RuntimeError("no such role")
     start = harness.clock()

@@ -37,7 +37,7 @@ async def schedule(harness, at, key=KEY, system=""):
     await tx.commit()
 
 
-async def test_task_runs_at_its_time_and_again_at_the_time_it_returns(harness):
+async def test_task_runs_when_due_and_is_rescheduled_for_the_due_time_that_it_returns(harness):
     engine = FakeEngine(harness, 30)
     await schedule(harness, harness.clock() + 10)
     assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 10, abs=0.002)

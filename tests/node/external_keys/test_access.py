@@ -60,7 +60,7 @@ async def test_invalid_reference_is_rejected(node, reference):
         await sign(node, reference=reference)
 
 
-async def test_mount_of_another_namespace_gets_no_grant(node):
+async def test_grant_for_a_mount_of_another_namespace_is_rejected(node):
     await create_namespaces(node, "team")
     await node.request("update", "team/sys/mounts/app", type="transit")
     assert "no mount" in str(await node.expect_error("update", f"{GRANTS}/team/app"))

@@ -66,7 +66,7 @@ async def test_namespace_has_its_own_configs(node):
     assert (await node.request("list", CONFIGS)).data == {"keys": ["root"]}
 
 
-async def test_limits_reject_new_records_and_allow_updates(node, monkeypatch):
+async def test_config_key_and_grant_limits_reject_new_records_but_allow_updates(node, monkeypatch):
     for name in ("CONFIGS_MAX", "KEYS_MAX", "GRANTS_MAX"):
         monkeypatch.setattr(external_keys, name, 1)
     for path, fields in (

@@ -69,7 +69,7 @@ async def test_rotation_moves_to_another_key_and_old_ciphertexts_rewrap(node, hs
     assert await post(node, "decrypt/e", ciphertext=data_key["ciphertext"]) == {"plaintext": data_key["plaintext"]}
 
 
-async def test_batches_are_bounded_and_fail_as_a_whole_in_an_outage(node, hsm, monkeypatch):
+async def test_external_key_batch_has_an_item_limit_and_fails_entirely_during_an_hsm_outage(node, hsm, monkeypatch):
     await create(node, hsm, generate_key("p256"))
     items = [{"input": DATA, "reference": "a"}, {"input": "!"}]
     signed = (await post(node, "sign/e", batch_input=items))["batch_results"]
@@ -119,7 +119,7 @@ async def test_mount_at_the_same_path_in_another_namespace_cannot_use_the_key(no
         assert 'key "hsm:k" does not exist' in str(await node.expect_error("update", f"team/app/{path}", **fields))
 
 
-async def test_unsupported_requests_are_rejected(node, hsm):
+async def test_unsupported_options_and_operations_for_external_keys_are_rejected(node, hsm):
     await create(node, hsm, generate_key("cipher"), **OPEN)
     await hsm.register(node, "k1", ec.generate_private_key(ec.SECP256K1()), ["app"])
     await post(node, "keys/local")

@@ -63,7 +63,7 @@ def test_function_arguments_are_checked_against_type_annotations():
         render("{{ 1 | repeat 2 }}", functions={"repeat": repeat})
 
 
-def test_an_error_shows_literals_but_no_computed_value():
+def test_template_error_quotes_literals_and_redacts_computed_values():
     def reject(*values):
         raise FunctionError("{} and {}", *values)
 

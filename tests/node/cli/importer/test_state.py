@@ -33,7 +33,7 @@ def test_state_file_truncated_in_its_last_line_resumes_from_the_previous_line(tm
     assert (tmp_path / "killed").stat().st_mode & 0o777 == 0o600
 
 
-def test_two_imports_cannot_share_a_file(tmp_path):
+def test_state_file_in_use_by_a_running_import_is_rejected(tmp_path):
     state = open_state(tmp_path / "state")
     with pytest.raises(ImportFailed, match="another import is using"):
         open_state(tmp_path / "state")
@@ -43,7 +43,7 @@ def test_two_imports_cannot_share_a_file(tmp_path):
 @pytest.mark.parametrize(
     ("change", "message"), [({"source": "x"}, "another source"), ({"key": b"x"}, "another target")]
 )
-def test_the_file_of_another_import_is_rejected(tmp_path, change, message):
+def test_state_file_of_another_import_is_rejected(tmp_path, change, message):
     open_state(tmp_path / "state").close()
     with pytest.raises(ImportFailed, match=message):
         open_state(tmp_path / "state", **change)
@@ -53,7 +53,7 @@ def test_the_file_of_another_import_is_rejected(tmp_path, change, message):
     "content",
     [b"notes", b"notes\n", b"{}\n", b"\xff\n", b"[1]\n", pytest.param(b'{"a":' + b"[" * 100_000 + b"\n", id="nested")],
 )
-def test_another_kind_of_file_is_left_unchanged(tmp_path, content):
+def test_file_that_is_not_a_state_file_is_rejected_and_left_unchanged(tmp_path, content):
     (tmp_path / "state").write_bytes(content)
     with pytest.raises(ImportFailed, match="not a state file"):
         open_state(tmp_path / "state")

@@ -22,7 +22,7 @@ WRITE = ("alice", "update", "kv/data/prod/db")
 READ_ALL = 'path "kv/*" { capabilities = ["read"] }'
 
 
-async def test_request_runs_once_after_the_last_approval(team):
+async def test_controlled_request_can_be_unwrapped_once_after_the_last_approval(team):
     pending = await team.defer()
     assert (pending.ttl, pending.creation_path) == (3600, "kv/data/prod/db")
     for approver in ("bob", "carol"):
@@ -246,7 +246,7 @@ async def test_pending_requests_are_limited_per_entity_and_namespace(team, monke
     await team.defer()
 
 
-async def test_invalid_request_is_rejected_before_it_waits(team):
+async def test_invalid_request_is_rejected_instead_of_stored_for_approval(team):
     with pytest.raises(RequestTooLarge):
         await team.send(*WRITE, data={"k": "x" * step.STORED_REQUEST_BYTES_MAX})
     with pytest.raises(BadRequest):
@@ -329,7 +329,7 @@ async def test_control_group_of_a_tenant_applies_to_a_token_of_an_ancestor_names
     assert await tenant.unwrap(pending)
 
 
-async def test_approval_that_is_lost_during_the_unwrap_does_not_count(team, monkeypatch):
+async def test_approval_does_not_count_if_the_approver_leaves_the_group_during_the_unwrap(team, monkeypatch):
     pending = await team.defer()
     await team.approve(pending)
 

@@ -23,7 +23,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestErro
         ("LIST", "generate-root/attempt"),
     ],
 )
-async def test_unsupported_method_is_rejected_without_messages(unsealed, method, path):
+async def test_unsupported_http_method_is_rejected_with_an_empty_error_list(unsealed, method, path):
     with pytest.raises(UnsupportedOperation) as raised:
         await unsealed.request(method, path)
     assert raised.value.messages == ()
@@ -75,7 +75,7 @@ NAMES = st.sampled_from(
 @pytest.mark.integration
 @settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(data=st.data())
-async def test_arbitrary_body_gives_a_response_or_a_request_error(unsealed, data):
+async def test_arbitrary_body_raises_only_request_errors(unsealed, data):
     path = data.draw(st.sampled_from(sorted(endpoints.PATHS)))
     method = data.draw(st.sampled_from(["GET", "POST", "PUT", "DELETE"]))
     body = data.draw(JSON | st.dictionaries(NAMES, JSON | st.integers(0, 300), max_size=5))

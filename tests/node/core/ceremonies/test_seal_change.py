@@ -120,7 +120,7 @@ async def test_shamir_cluster_switches_to_auto_unseal(unsealed):
     assert await restart(unsealed, NEW_SEALS["static"]()) == b"secret"
 
 
-async def test_a_rekey_after_the_change_uses_the_new_seal(node):
+async def test_rekey_after_a_seal_change_uses_the_new_seal(node):
     await change_seal(node, NEW_SEALS["static"]())
     nonce = (await node.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
     responses = [await node.request("PUT", "rekey/update", {"key": key, "nonce": nonce}) for key in node.keys[:2]]
@@ -128,7 +128,7 @@ async def test_a_rekey_after_the_change_uses_the_new_seal(node):
     assert await restart(node, NEW_SEALS["static"]()) == b"secret"
 
 
-async def test_wrong_keys_change_nothing_and_never_reach_the_new_seal(node):
+async def test_forged_key_share_is_rejected_without_a_write_or_a_call_to_the_new_seal(node):
     before, new_kms = read_records(node), FakeKMS("another")
     node.seal_manager.stage_seal(new_kms.seal())
     await node.seal_manager.seal_change.start()
@@ -155,7 +155,7 @@ async def test_config_reload_cancels_a_seal_change_in_progress(node):
         await node.seal_manager.seal_change.submit_share(bytes.fromhex(node.keys[1]), status["nonce"])
 
 
-async def test_a_change_needs_a_staged_seal_and_recovery_keys(static_harness):
+async def test_seal_change_requires_a_staged_seal_and_recovery_keys(static_harness):
     await static_harness.request("PUT", "init", {})
     with pytest.raises(BadRequest, match="no new seal is staged"):
         await static_harness.seal_manager.seal_change.start()
@@ -178,7 +178,7 @@ class InterruptedKMS(FakeKMS):
 
 
 @pytest.mark.parametrize("call", [1, 2, 3, 4, 5], ids=["probe", "root", "join", "recovery", "last-probe"])
-async def test_nothing_changes_if_the_new_seal_fails_a_round_trip(node, old_kms, call):
+async def test_seal_change_is_aborted_if_the_new_seal_fails_to_wrap_or_unwrap(node, old_kms, call):
     async def reject():
         raise SealRefused("decrypt is denied")
 
@@ -205,7 +205,7 @@ async def test_concurrently_replaced_root_key_is_not_overwritten(node):
         (create_seal("static", STATIC | {"current_key": "22" * 32}), "standby: its seal does not unwrap"),
     ],
 )
-async def test_a_standby_that_could_not_restart_blocks_the_change(node, standby, staged, reason):
+async def test_seal_change_is_rejected_if_a_standby_has_not_staged_the_new_seal(node, standby, staged, reason):
     standby.seal_manager.stage_seal(NEW_SEALS["static"]())
     await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
     standby.seal_manager.stage_seal(staged)
@@ -254,7 +254,7 @@ async def test_new_credentials_for_the_same_key_are_adopted_without_a_ceremony(n
     assert (node.seal_manager.seal_unreachable_seconds, read_records(node)) == (0, before)
 
 
-async def test_a_reload_alone_never_rewraps_the_keys(unsealed_static):
+async def test_config_reload_does_not_adopt_a_staged_seal_with_a_rotated_key(unsealed_static):
     rotated = {"current_key_id": "k2", "current_key": "22" * 32, "previous_key_id": "k1", "previous_key": "11" * 32}
     unsealed_static.seal_manager.stage_seal(create_seal("static", rotated))
     await unsealed_static.seal_manager.staged.adopt_if_current()
@@ -323,7 +323,7 @@ async def test_concurrently_replaced_wrapped_key_is_not_overwritten(node, path):
 
 
 @pytest.mark.parametrize("call", [1, 4])
-async def test_reload_during_a_kms_call_stops_the_change(node, call):
+async def test_config_reload_during_a_kms_call_aborts_the_seal_change(node, call):
     async def reload():
         node.seal_manager.staged.seal = NEW_SEALS["static"]()
 

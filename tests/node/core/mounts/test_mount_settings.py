@@ -44,7 +44,7 @@ async def test_empty_values_leave_ttls_and_the_token_type_unchanged(node):
     assert (await node.request("read", "sys/auth/up")).data["config"]["default_lease_ttl"] == 0
 
 
-async def test_an_empty_value_removes_an_option(node):
+async def test_tuning_a_mount_option_to_an_empty_value_removes_it(node):
     await node.request("update", "sys/mounts/one", type="kv", options={"version": "1", "team": "shop"})
     await node.request("update", "sys/mounts/one/tune", options={"team": ""})
     assert (await node.request("read", "sys/mounts/one")).data["options"] == {"version": "1"}

@@ -13,7 +13,7 @@ from strongroom_node.core.mounts.table import normalize_mount_path
 from strongroom_node.sdk import errors
 
 
-async def test_mounts_never_nest(node):
+async def test_mount_at_above_or_below_an_existing_mount_path_is_rejected(node):
     await node.request("update", "sys/mounts/team/a", type="kv")
     for path in ("team/a", "team/a/b", "team"):
         error = await node.expect_error("update", f"sys/mounts/{path}", type="kv")

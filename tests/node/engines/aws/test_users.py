@@ -68,7 +68,7 @@ async def test_iam_user_is_created_with_its_lease_and_deleted_on_revocation(node
     assert list_write_actions(aws) == DELETE_ACTIONS
 
 
-async def test_renewals_follow_config_lease(node):
+async def test_renewal_uses_the_ttl_and_max_ttl_from_config_lease(node):
     await node.request("update", "aws/config/lease", lease="30m", lease_max="1h")
     response = await node.request("read", "aws/creds/s3")
     assert response.secret.ttl == 1800
@@ -164,7 +164,7 @@ async def test_revocation_reads_every_page(node, aws, moto):
     assert (aws.actions.count("DeleteAccessKey"), list_users(moto)) == (2, [])
 
 
-async def test_a_5xx_is_retried_unless_the_call_creates_something(node, aws):
+async def test_5xx_from_iam_is_retried_except_for_create_calls(node, aws):
     aws.reset(n2="after", n4="before")
     await node.request("read", "aws/creds/s3")
     assert aws.actions == ["CreateUser", *["AttachUserPolicy"] * 2, *["PutUserPolicy"] * 2, *CREATE_ACTIONS[3:]]

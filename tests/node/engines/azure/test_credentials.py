@@ -278,7 +278,7 @@ async def test_environment_variables_take_precedence_and_the_nodes_identity_is_t
     assert mount.can_log_in(await mount.issue())
 
 
-async def test_conflict_with_status_503_is_retried_as_a_call_without_effect(mount, azure):
+async def test_add_password_is_retried_after_a_503_concurrency_violation(mount, azure):
     await use_existing_application(mount)
     azure.inject("addPassword", response=azure.reject(503, "Directory_ConcurrencyViolation"), times=6)
     assert mount.can_log_in(await mount.issue())

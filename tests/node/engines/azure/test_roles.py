@@ -144,7 +144,7 @@ async def test_a_namespace_gets_neither_the_environment_variables_nor_the_nodes_
 
 
 @pytest.mark.integration
-async def test_disabling_the_mount_deletes_persistent_applications_or_names_them(mount, azure):
+async def test_disabling_the_mount_deletes_persistent_applications_or_logs_them_in_an_outage(mount, azure):
     await mount.write_role(["Reader"], ["ops"], persist_app=True)
     await mount.issue()
     await mount.node.request("delete", "sys/mounts/azure")

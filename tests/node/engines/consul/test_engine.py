@@ -72,7 +72,7 @@ async def test_revocation_completes_only_on_a_genuine_consul_response(node, monk
 
 
 @pytest.mark.parametrize("field", ["ca_cert", "client_key"])
-async def test_a_placeholder_certificate_is_stored_unless_it_would_replace_a_valid_one(node, field):
+async def test_invalid_certificate_is_stored_with_a_warning_unless_it_would_replace_a_valid_one(node, field):
     config = {"address": "127.0.0.1:1", "scheme": "https", "token": "t"}
     for _ in range(2):
         (warning,) = (await node.request("update", "consul/config/access", "root", {**config, field: "later"})).warnings
@@ -85,5 +85,5 @@ async def test_a_placeholder_certificate_is_stored_unless_it_would_replace_a_val
     )
 
 
-async def test_a_role_without_permissions_gets_vaults_error(node):
+async def test_role_without_policies_is_rejected_with_vaults_error_message(node):
     assert str(await node.expect_error("update", "consul/roles/app", ttl=5)).startswith("Use either a policy document")

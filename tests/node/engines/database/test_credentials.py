@@ -249,7 +249,7 @@ async def test_no_user_is_created_if_the_connection_is_deleted_concurrently(node
     assert run_sql(USERS) == []
 
 
-async def test_repeated_revocation_spares_a_later_user_with_the_same_name(node, run_sql, postgres):
+async def test_repeated_revocation_does_not_drop_a_later_user_with_the_same_name(node, run_sql, postgres):
     """The node can crash after it drops the user and before it deletes the lease."""
     await connect(node, postgres.address, username_template="v-always-the-same")
     first = await node.request("read", "database/creds/readonly")

@@ -48,7 +48,7 @@ async def test_resp_encoding_preserves_line_breaks_in_arguments_and_replies():
         (b"$5\r\nab", "closed"),
     ],
 )
-async def test_another_protocol_counts_as_unreachable(reply, reason):
+async def test_malformed_oversized_or_truncated_reply_raises_system_unreachable(reply, reason):
     with pytest.raises(SystemUnreachable, match=reason):
         await execute(reply, "PING")
 
@@ -68,7 +68,7 @@ async def test_invalid_setting_is_rejected_with_the_field_name(node, field, valu
     assert field in str(await node.expect_error("update", "database/config/cache", **{**CONNECTION, field: value}))
 
 
-async def test_a_read_shows_the_address_without_the_password(node):
+async def test_config_read_returns_the_address_without_the_password(node):
     await node.request("update", "database/config/cache", **CONNECTION)
     details = (await node.request("read", "database/config/cache")).data["connection_details"]
     assert details.items() >= {"host": "127.0.0.1", "port": 1, "tls": False, "insecure_tls": False}.items()
@@ -166,6 +166,6 @@ async def test_revocation_succeeds_if_acl_save_is_not_configured_or_permitted(no
     assert not redis.users
 
 
-async def test_a_replica_without_its_primary_issues_users(node, redis):
+async def test_user_is_created_on_a_replica_that_reports_masterdown(node, redis):
     redis.ping_error = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
     assert {(await node.request("read", "database/creds/app")).data["username"]} == redis.users

@@ -210,7 +210,7 @@ async def test_open_sessions_neither_block_a_revocation_nor_keep_access(harness)
 
 
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
-async def test_an_open_transaction_reads_nothing_after_the_revocation(harness):
+async def test_open_transaction_of_a_revoked_user_can_no_longer_read(harness):
     for opening, read in (
         ("PREPARE peek AS TABLE orders; BEGIN; EXECUTE peek", "EXECUTE peek"),
         ("BEGIN; DECLARE peek CURSOR FOR TABLE orders", "FETCH ALL peek"),

@@ -323,7 +323,7 @@ async def test_a_failed_verification_does_not_affect_other_roles(node, run_sql, 
     await node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)
 
 
-async def test_the_old_password_stays_if_the_statements_do_not_change_it(node, run_sql, user):
+async def test_rotation_fails_and_preserves_the_password_if_the_statements_do_not_change_it(node, run_sql, user):
     await node.request("update", "database/static-roles/app", **ROLE)
     first = await read_credentials(node)
     response = await node.request("update", "database/static-roles/app", rotation_statements="SELECT '{{name}}'")

@@ -67,7 +67,7 @@ async def test_service_account_is_replaced_only_by_new_bindings_or_a_rotation(no
     assert (list(gcp.iam.accounts), gcp.policies.bindings["storage/b/logs"]) == ([root_account.email], [])
 
 
-async def test_invalid_input_is_rejected_without_a_call(node, gcp, app):
+async def test_invalid_input_is_rejected_without_calling_gcp(node, gcp, app):
     await write_roleset(node, gcp, "old", **KEYS)
     gcp.requests.clear()
     valid = {"project": PROJECT, "bindings": VIEWER, **TOKENS}
@@ -263,7 +263,7 @@ async def test_key_is_deleted_immediately_if_its_lease_cannot_be_stored(node, gc
 
 
 @pytest.mark.parametrize("kind", ["static-account", "impersonated-account"])
-async def test_write_waits_for_a_new_service_account(node, gcp, app, kind):
+async def test_account_write_retries_until_a_new_service_account_has_propagated(node, gcp, app, kind):
     gcp.lag_seconds, app.created_at = 60, node.time
     gcp.inject("GET .*/app@", response=build_error(403, "Permission denied on resource (or it may not exist)."))
     await node.request("update", f"gcp/{kind}/app", service_account_email=app.email, **TOKENS)

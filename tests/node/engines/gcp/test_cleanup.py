@@ -135,7 +135,7 @@ async def test_service_account_is_deleted_even_if_its_iam_policy_cannot_be_chang
     assert gcp.policies.bindings["storage/b/logs"] == []
 
 
-async def test_disabling_the_mount_deletes_what_it_created(node, gcp, root_account, app):
+async def test_disabling_the_mount_deletes_its_service_accounts_keys_and_iam_bindings(node, gcp, root_account, app):
     await node.request("update", "gcp/roleset/a", **ROLESET, **KEYS)
     await node.request("read", "gcp/roleset/a/key")
     await node.request("update", "gcp/static-account/a", **STATIC, **TOKENS)
@@ -144,7 +144,7 @@ async def test_disabling_the_mount_deletes_what_it_created(node, gcp, root_accou
     assert not any(gcp.policies.bindings.values())
 
 
-async def test_a_mount_is_disabled_during_an_outage_and_logs_what_remains(node, gcp):
+async def test_disabling_the_mount_during_an_outage_logs_the_undeleted_service_accounts(node, gcp):
     for name in "ab":
         await node.request("update", f"gcp/roleset/{name}", **ROLESET, **KEYS)
     gcp.is_down = True

@@ -218,7 +218,7 @@ async def test_rejected_request_creates_no_kubernetes_objects(node, cluster, nam
     assert not list_objects(cluster, namespace)
 
 
-async def test_a_selector_allows_only_matching_namespaces(node, namespace):
+async def test_namespace_selector_allows_credentials_only_in_matching_namespaces(node, namespace):
     selector = {"allowed_kubernetes_namespace_selector": f"matchLabels: {{team: {namespace}}}"}
     await node.request("update", "k8s/roles/app", allowed_kubernetes_namespaces=[], **selector)
     assert (await node.request("update", "k8s/creds/app", kubernetes_namespace=namespace)).data["service_account_token"]

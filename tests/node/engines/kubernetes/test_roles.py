@@ -52,7 +52,7 @@ async def test_invalid_role_is_rejected_with_its_reason(fields, message):
             await node.request("update", "k8s/roles/app", **{"allowed_kubernetes_namespaces": "shop", **fields})
 
 
-async def test_a_template_that_generates_an_invalid_name_fails_when_it_is_used():
+async def test_invalid_name_template_warns_on_role_write_and_fails_credential_requests():
     async with running_node() as node:
         await node.request("update", "sys/mounts/k8s", type="kubernetes")
         await node.request("update", "k8s/config", kubernetes_host="127.0.0.1:1", service_account_jwt="unused")

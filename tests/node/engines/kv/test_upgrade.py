@@ -14,7 +14,7 @@ def remount_as_v2(v1):
     return Mounted(v1.store, ENGINE, build_mount("kv", options={"version": "2"}), v1.clock)
 
 
-async def test_old_secrets_become_version_1(v1):
+async def test_upgrade_to_kv_v2_converts_each_existing_secret_to_its_first_version(v1):
     await v1.request("update", "a", body=b'{"v":1.50,"ttl":"1h"}')
     await v1.request("update", "team/b", {"v": "2"})
     v2 = remount_as_v2(v1)

@@ -29,7 +29,7 @@ async def test_deleted_version_is_readable_again_after_undelete(v2):
     assert (await v2.body("read", "data/a"))["data"] == {"v": 2}
 
 
-async def test_a_second_delete_changes_nothing(v2, clock):
+async def test_deleting_an_already_deleted_version_leaves_the_metadata_unchanged(v2, clock):
     await put(v2, "a", {"v": 1})
     await v2.request("delete", "data/a")
     before = await v2.body("read", "metadata/a")
@@ -39,7 +39,7 @@ async def test_a_second_delete_changes_nothing(v2, clock):
     assert await v2.body("read", "metadata/a") == before
 
 
-async def test_unknown_paths_and_versions_are_ignored(v2):
+async def test_delete_undelete_and_destroy_ignore_unknown_paths_and_versions(v2):
     await put(v2, "a", {"v": 1})
     for group in ("delete", "undelete", "destroy"):
         assert await v2.request("update", f"{group}/never", {"versions": [1]}) is None

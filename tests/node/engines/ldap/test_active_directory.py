@@ -179,7 +179,7 @@ async def test_checked_out_password_stops_working_at_check_in(node, tree):
     assert not await tree.accepts("desk1", password)
 
 
-async def test_a_rejected_check_in_is_retried(node, domain):
+async def test_check_in_is_retried_after_the_directory_rejects_the_new_password(node, domain):
     await node.request("update", "ldap/library/desk", service_account_names="desk1")
     await node.request("update", "ldap/library/desk/check-out")
     domain.rejection = 19
@@ -192,7 +192,9 @@ async def test_a_rejected_check_in_is_retried(node, domain):
 
 
 @pytest.mark.parametrize("is_scheduled", [False, True])
-async def test_rejected_rotations_cause_no_failed_login_and_follow_a_corrected_policy(node, domain, is_scheduled):
+async def test_rejected_rotation_causes_no_failed_login_and_succeeds_once_the_password_policy_is_fixed(
+    node, domain, is_scheduled
+):
     await write_role(node)
     before = await read_role(node)
     await node.request("update", "ldap/config", password_policy="weak")

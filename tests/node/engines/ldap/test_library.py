@@ -52,7 +52,7 @@ async def test_expired_old_lease_does_not_check_in_the_next_check_out(node, tree
     assert await tree.accepts("desk1", new.data["password"])
 
 
-async def test_only_the_borrower_or_a_manager_checks_in(node):
+async def test_check_in_is_allowed_only_for_the_borrower_or_through_the_manage_path(node):
     await mount_scripted(node, "s")
     ann, ann_again, bob = [
         (await log_in(node, "s", alias=alias, token={"policies": ["borrower"]})).client_token for alias in "aab"

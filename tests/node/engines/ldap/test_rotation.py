@@ -62,7 +62,7 @@ async def test_the_import_rotation_can_be_skipped(node, tree):
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monkeypatch):
+async def test_interrupted_rotation_returns_the_pending_password_and_completes_on_retry(node, tree, when, monkeypatch):
     monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     await write_role(node)
     with interrupt("set_password", 1, when):
@@ -86,7 +86,7 @@ async def test_an_interrupted_rotation_loses_no_password(node, tree, when, monke
         ({"username": "desk1", "rotation_period": None}, "rotation_period is required"),
     ],
 )
-async def test_a_rejected_role_is_not_stored_and_changes_nothing(node, tree, fields, message):
+async def test_rejected_static_role_is_not_stored_and_modifies_no_ldap_entry(node, tree, fields, message):
     await write_role(node)
     before = await tree.read_entries()
     with pytest.raises(BadRequest) as error:
@@ -97,13 +97,13 @@ async def test_a_rejected_role_is_not_stored_and_changes_nothing(node, tree, fie
     assert await tree.read_entries() == before
 
 
-async def test_an_ambiguous_name_is_rejected(node):
+async def test_username_that_matches_several_ldap_entries_is_rejected(node):
     await node.request("update", "ldap/config", userattr="objectClass")
     with pytest.raises(BadRequest, match="more than one entry"):
         await write_role(node, username="person")
 
 
-async def test_a_name_with_special_characters_is_found(node, tree):
+async def test_static_role_rotates_a_username_with_special_characters(node, tree):
     await tree.add_account("Zoë (x), *")
     await write_role(node, username="Zoë (x), *")
     assert await tree.accepts(r"Zoë (x)\, *", (await read_credentials(node))["password"])
@@ -145,7 +145,7 @@ async def test_requests_succeed_during_root_rotations(node, tree):
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize(("method", "number"), [("bind", 1), ("bind", 2), ("set_password", 1), ("bind", 3)])
-async def test_the_engine_works_after_an_interrupted_root_rotation(node, tree, method, number, when):
+async def test_role_writes_and_rotations_succeed_after_an_interrupted_root_rotation(node, tree, method, number, when):
     with interrupt(method, number, when):
         assert isinstance(await node.expect_error("update", "ldap/rotate-root"), SystemUnreachable)
     node.time += 2
@@ -210,7 +210,7 @@ async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_form
     assert sent == [MANAGER_PASSWORD]
 
 
-async def test_the_bind_account_is_recognized_in_another_spelling(node, tree):
+async def test_static_role_for_the_bind_account_is_rejected_even_if_binddn_uses_escapes(node, tree):
     await node.request("update", "ldap/config", binddn=tree.dn(r"v\61ult"))
     with pytest.raises(BadRequest, match="use rotate-root"):
         await write_role(node, username="vault")

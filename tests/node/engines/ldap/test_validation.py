@@ -66,7 +66,7 @@ def test_display_name_cannot_inject_ldif_records_attributes_or_rdns(display_name
     assert len(record.attributes["sn"][0].decode()) == len(display_name)
 
 
-async def test_only_a_new_server_needs_the_bind_password_again(unconfigured):
+async def test_config_write_requires_bindpass_again_only_if_a_server_url_is_added(unconfigured):
     both = "ldap://127.0.0.1:1,ldap://127.0.0.1:2"
     await unconfigured.request("update", "ldap/config", **CONFIG)
     assert "provide bindpass" in str(await unconfigured.expect_error("update", "ldap/config", url=both))

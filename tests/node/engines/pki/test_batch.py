@@ -39,7 +39,7 @@ async def test_base_exception_fails_only_its_own_job():
     assert (results[0], type(results[1]), results[2]) == (1, Panic, 3)
 
 
-def test_steps_can_run_unbatched():
+def test_run_unbatched_runs_all_steps_of_a_job_and_returns_its_result():
     log = []
     assert (run_unbatched(count_steps(log, "7", 2)), log) == (7, ["70", "71"])
 

@@ -101,7 +101,7 @@ async def test_an_invalid_constraint_is_rejected_by_name(pki, field, value):
         await pki.request("update", "root/generate/internal", {**CA, field: value})
 
 
-async def test_the_path_length_must_be_below_the_issuers(pki):
+async def test_max_path_length_must_be_less_than_that_of_the_issuer(pki):
     await pki.request("update", "root/generate/internal", {**CA, "max_path_length": 2})
     for length in (-1, 2, 5):
         with pytest.raises(BadRequest, match=f"max_path_length {length} is not allowed"):
@@ -181,7 +181,7 @@ async def test_a_role_in_the_body_of_sign_verbatim_needs_the_policy_of_its_path(
 
 
 @pytest.mark.parametrize("path", ["root/sign-intermediate", "root/sign-self-issued", "sign-verbatim"])
-async def test_an_issuer_in_the_body_needs_the_policy_of_its_path(path):
+async def test_issuer_ref_in_the_body_requires_access_to_the_signing_path_of_that_issuer(path):
     async with running_node() as node:
         await node.request("update", "sys/mounts/pki", type="pki")
         for name in ("first", "second"):

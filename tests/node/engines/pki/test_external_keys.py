@@ -130,7 +130,7 @@ async def test_external_mldsa_key_signs_certificates_and_crls_on_request(ca, hsm
         assert (await ca.read_crl(f"issuer/{issuer}/crl/der")).is_signature_valid(public)
 
 
-async def test_key_is_described_and_reused_without_its_private_part(ca):
+async def test_external_key_is_read_and_reused_without_returning_a_private_key(ca):
     key = (await ca.node.request("read", "pki/key/hard")).data
     assert (key["key_type"], key["external_key_ref"]) == ("external-key", "hsm:ca")
     again = await ca.write("keys/generate/kms", external_key_ref="hsm:ca", key_type="rsa")
@@ -176,7 +176,7 @@ async def test_unusable_reference_is_rejected(ca, hsm, path, reference, message)
         await ca.write(path, common_name="X", external_key_ref=reference)
 
 
-async def test_replaced_key_and_removed_grant_issue_nothing(ca, hsm):
+async def test_issuance_fails_if_the_external_key_is_replaced_or_its_grant_removed(ca, hsm):
     key, hsm.keys["ca"] = hsm.keys["ca"], generate_key()
     with pytest.raises(BadRequest, match="replaced by another one"):
         await ca.issue()

@@ -111,7 +111,7 @@ async def test_issuers_are_limited_and_listed_in_pages(ssh, monkeypatch):
     assert page["keys"] == list(page["key_info"]) == ids[1:2]
 
 
-async def test_only_the_checked_line_of_an_imported_public_key_is_published(ssh):
+async def test_only_the_first_line_of_an_imported_public_key_is_published(ssh):
     pair = create_key_pair()
     line = pair["public_key"] + " me@home\n"
     await add_issuer(ssh, "a", **pair | {"public_key": line + create_key_pair()["public_key"]})

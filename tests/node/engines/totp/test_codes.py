@@ -58,7 +58,7 @@ async def test_rewriting_the_same_key_does_not_reset_used_codes(totp, code):
     assert await totp.body("update", "code/k", {"code": new}) == {"valid": True}
 
 
-async def test_a_wrong_code_writes_nothing(totp, code):
+async def test_validating_a_wrong_code_causes_no_storage_write(totp, code):
     index = totp.view.index_of("key/k")
     wrong = f"{(int(code) + 1) % 1_000_000:06d}"
     assert await totp.body("update", "code/k", {"code": wrong}) == {"valid": False}

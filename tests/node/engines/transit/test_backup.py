@@ -355,7 +355,7 @@ async def test_hmac_backup_has_the_type_number_of_its_target_server(transit, fie
     assert [warning in text for text in response.warnings or ()] == ([True] if warning else [])
 
 
-async def test_forbidden_backup_and_existing_key_have_the_status_of_vault(transit):
+async def test_disallowed_backup_and_restore_over_an_existing_key_return_500_as_in_vault(transit):
     await transit.key("closed")
     await transit.key(**BACKUP_ALLOWED)
     with pytest.raises(BadRequestAs500):
@@ -365,7 +365,7 @@ async def test_forbidden_backup_and_existing_key_have_the_status_of_vault(transi
 
 
 @pytest.mark.parametrize(("kind", "size"), [("hmac", 48), ("xchacha20-poly1305", 32), ("aes256-gcm96", 32)])
-def test_exported_key_keeps_its_type_as_a_backup(kind, size):
+def test_exported_key_encoded_as_a_backup_preserves_its_type_and_size(kind, size):
     version = {"created": 1, "key": b64(bytes(size)), "hmac_key": b64(bytes(size))}
     _, key, _ = gojson.decode_backup(exported.encode_as_backup({"type": kind, "versions": [version]}))
     assert (key.type, key.key_size) == (kind, size if kind == "hmac" else 0)

@@ -154,7 +154,7 @@ async def test_rewrap_reencrypts_with_the_latest_or_requested_version(transit, k
     assert await transit.expect_error("update", "rewrap/k") == "missing ciphertext to decrypt"
 
 
-async def test_rewrapping_keeps_associated_data(transit):
+async def test_rewrap_requires_and_preserves_the_associated_data(transit):
     await transit.key()
     data = {"associated_data": b64(b"header")}
     old = await transit.encrypt(b"hi", **data)
@@ -236,7 +236,7 @@ async def test_null_field_in_a_batch_item_counts_as_omitted(transit):
     assert decrypted["plaintext"] == "aGk="
 
 
-async def test_a_batch_keeps_order_and_references(transit):
+async def test_batch_results_preserve_the_order_and_references_of_the_input(transit):
     await transit.key()
     items = [{"plaintext": b64(b"%d" % n), "reference": f"r{n}"} for n in range(300)]
     response, results = await transit.batch("encrypt/k", items)
@@ -286,7 +286,9 @@ async def test_batch_reports_errors_per_item(transit):
         *(("gb", code, 400, True) for code in (0, -5, 99, 100, 204, 304, 500, 600, 1 << 40)),
     ],
 )
-async def test_the_caller_may_choose_the_status_of_a_partial_failure(transit, items, code, status, warned):
+async def test_partial_failure_response_code_sets_the_status_of_a_partially_failed_batch(
+    transit, items, code, status, warned
+):
     await transit.key()
     fields = {} if code is None else {"partial_failure_response_code": code}
     batch_input = [{"plaintext": "aGk=" if letter == "g" else "%"} for letter in items]

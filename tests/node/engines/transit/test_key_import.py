@@ -195,7 +195,7 @@ async def test_malformed_wrapping_is_rejected(transit, wrap):
     assert error == "unknown hash function: MD5"
 
 
-async def test_importing_needs_a_wrapping_key_first(transit):
+async def test_import_is_rejected_before_a_wrapping_key_exists(transit):
     assert "no wrapping key yet" in await transit.expect_error("update", "keys/k/import", ciphertext="AAAA")
 
 

@@ -95,7 +95,7 @@ async def test_invalid_key_options_are_rejected(transit, fields, message):
     assert await transit.get("keys/k") is None
 
 
-async def test_names_are_listed_in_pages(transit):
+async def test_key_list_supports_pagination(transit):
     for name in ("b", "a", "c"):
         await transit.key(name)
     assert (await transit.body("list", "keys/"))["keys"] == ["a", "b", "c"]
@@ -278,7 +278,7 @@ async def test_mount_and_cache_config_are_read_back(transit):
         assert "size must be 0 or" in await transit.expect_error("update", "cache-config", size=size)
 
 
-async def test_random_and_hash_endpoints_return_their_output(transit):
+async def test_random_returns_the_requested_number_of_bytes_and_hash_returns_the_digest(transit):
     assert len((await transit.post("random/8", format="hex"))["random_bytes"]) == 16
     assert (await transit.post("hash/sha2-256", input="aGk="))["sum"].startswith("8f434346648f6b96")
     with pytest.raises(BadRequest):

@@ -358,7 +358,7 @@ async def test_a_large_rsa_exponent_is_rejected(acme):
         assert (await Client(acme, BASE).post("new-account", {}, jwk=key))[1]["type"].endswith(kind)
 
 
-async def test_accounts_and_authorizations_without_a_binding_are_limited(acme, monkeypatch):
+async def test_accounts_and_authorizations_without_eab_are_limited_by_quotas(acme, monkeypatch):
     for name, quota in list(quotas.QUOTAS.items()):
         monkeypatch.setitem(quotas.QUOTAS, name, quota._replace(limit=2))
     first, second, third, bound = (Client(acme, BASE) for _ in range(4))
@@ -542,7 +542,7 @@ async def test_account_update_does_not_overwrite_a_concurrent_deactivation(acme,
     assert (await client.post("orders"))[0] == 403
 
 
-async def test_an_operator_inspects_and_revokes_an_account(acme, client):
+async def test_management_api_lists_reads_and_revokes_an_acme_account(acme, client):
     issued, key_id = await obtain_certificate(client, "a.test"), client.kid.rpartition("/")[2]
     path = f"acme/mgmt/account/keyid/{key_id}"
     assert (await acme.body("list", "acme/mgmt/account/keyid"))["keys"] == [key_id]

@@ -169,7 +169,7 @@ async def test_external_binding_for_another_key_is_rejected(ca_mount, client):
     assert (await Client(ca_mount, BASE).register(externalAccountBinding=binding))[0] == 403
 
 
-async def test_key_revokes_its_own_certificate_but_not_another_with_the_same_serial_number(ca_mount, client):
+async def test_revocation_by_certificate_key_rejects_a_forged_certificate_with_the_same_serial_number(ca_mount, client):
     owner, other = Client(ca_mount, BASE), Client(ca_mount, BASE)
     order = await create_ready_order(client)
     _, order, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"], owner.key.get_op_key("sign"))})

@@ -34,7 +34,7 @@ async def issue(pki, **role):
     "path", ["intermediate/set-signed", "issuers/import/cert", "issuers/import/bundle", "config/ca"]
 )
 @pytest.mark.parametrize("order", ["key first", "key last", "root alone first"])
-async def test_the_issuer_with_a_key_becomes_the_default(pki, path, order):
+async def test_imported_issuer_with_a_private_key_becomes_the_default_in_any_import_order(pki, path, order):
     root = SampleCA()
     issuing = SampleCA("Issuing", root)
     if order == "root alone first":
@@ -84,7 +84,7 @@ async def test_a_ca_without_crl_sign_warns_and_publishes_no_crl(pki):
     assert any("cRLSign" in warning for warning in response.warnings)
 
 
-async def test_crl_sign_warning_is_given_when_the_key_is_imported(pki):
+async def test_missing_crl_sign_usage_causes_a_warning_when_the_issuers_key_is_imported(pki):
     root, unrestricted = SampleCA(extensions=[CERT_SIGN_ONLY]), SampleCA("No key usage")
     response = await import_bundle(pki, root.pem, unrestricted.pem, unrestricted.key_pem)
     assert not any("cRLSign" in warning for warning in response.warnings)
@@ -93,7 +93,7 @@ async def test_crl_sign_warning_is_given_when_the_key_is_imported(pki):
 
 
 @pytest.mark.parametrize("operation", ["update", "patch"])
-async def test_self_in_a_manual_chain_resolves_to_the_issuer(pki, operation):
+async def test_keyword_self_in_manual_chain_resolves_to_the_issuer_id(pki, operation):
     own, other = (await import_bundle(pki, SampleCA("A").pem, SampleCA("B").pem)).data["imported_issuers"]
     assert (await pki.body(operation, f"issuer/{other}", {"manual_chain": f"self,{own}"}))["manual_chain"] == [
         other,

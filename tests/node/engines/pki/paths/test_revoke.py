@@ -324,7 +324,7 @@ async def test_large_crl_is_stored_in_parts_and_streamed(ca_mount, monkeypatch):
 
 
 @pytest.mark.integration
-async def test_entries_of_many_weeks_stay_within_the_transaction_size_limit(ca_mount):
+async def test_crl_rebuild_with_entries_in_many_weeks_stays_within_the_transaction_size_limit(ca_mount):
     """A rebuild rewrites the last part of each week. Without a limit the transaction would always fail."""
     name, now, weeks = get_ca_id(ca_mount), int(ca_mount.clock()), range(140)
     full = encode_entry(2**150, now) * (PART_BYTES_MAX // len(encode_entry(2**150, now)))

@@ -78,7 +78,7 @@ async def test_paginated_search_finds_matches_behind_certificates_with_many_name
     assert set(seen) == expected
 
 
-async def test_unreplaced_filter_needs_a_successor_that_covers_all_names(ca_mount, issue):
+async def test_unreplaced_filter_lists_a_certificate_until_a_successor_covers_all_its_names(ca_mount, issue):
     old, other = await issue("a.example.com,b.example.com", 2), await issue("c.example.com", 2)
     assert set(await search_inventory(ca_mount, unreplaced=True, name="example.com")) == {old, other}
     partial = await issue("a.example.com", 9)

@@ -117,7 +117,7 @@ async def test_sign_verbatim_adds_no_san(issue):
     assert any("ip_sans field was provided" in warning for warning in response.warnings)
 
 
-async def test_sign_verbatim_keeps_basic_constraints_that_deny_being_a_ca(issue):
+async def test_sign_verbatim_preserves_basic_constraints_with_ca_false(issue):
     csr = build_csr(extensions=[x509.BasicConstraints(ca=False, path_length=None)])
     assert extension_of(load_issued(await issue(path="sign-verbatim/r", csr=csr)), x509.BasicConstraints).ca is False
 
@@ -188,7 +188,7 @@ async def test_the_response_has_the_authority_key_id(issue, path):
 
 
 @pytest.mark.parametrize("field", ["alt_names", "ip_sans", "uri_sans", "other_sans", "user_ids"])
-async def test_name_lists_are_limited_before_they_are_split(issue, field):
+async def test_comma_separated_name_list_above_1000_items_is_rejected(issue, field):
     with pytest.raises(BadRequest, match=f'"{field}".*limit of 1000 items'):
         await issue(**{field: "a," * 5000})
 
