@@ -38,7 +38,7 @@ async def cluster(tmp_path):
     await store.close()
 
 
-async def test_membership_address_is_updated_even_if_the_record_is_unchanged(cluster) -> None:
+async def test_raft_member_address_is_updated_even_if_the_node_record_is_unchanged(cluster) -> None:
     """An earlier attempt, by this or the previous active node, stored the record but failed to change the membership."""
     record = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
     await cluster.roster.store_record("n1", record)

@@ -82,7 +82,7 @@ async def test_rekey_rotates_the_ca_regardless_of_its_age(store) -> None:
 
 
 @pytest.mark.integration
-async def test_node_has_the_current_cas_after_a_power_cut(tmp_path) -> None:
+async def test_current_cluster_cas_are_available_after_an_unclean_restart(tmp_path) -> None:
     """Its store is rebuilt up to the saved commit index, and without a trusted certificate it cannot catch up."""
     root_key, settings = bytes(range(32)), RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path, settings)
@@ -112,7 +112,7 @@ def test_records_of_the_first_release_are_read() -> None:
     assert msgpack.decode(stored, type=tuple[StoredCA, ...])[0].is_signing is False
 
 
-def test_rotation_waits_a_day_for_members_that_report_no_trust() -> None:
+def test_ca_rotation_waits_a_day_for_members_that_do_not_report_their_trusted_cas() -> None:
     """Members of the first release trust a new CA soon, but never report it."""
     old, new = StoredCA(b"a", b"", 0.0, is_signing=True), StoredCA(b"b", b"", 0.0)
     assert advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS - 1) == (old, new)

@@ -72,7 +72,7 @@ async def cluster(monkeypatch):
 
 
 @pytest.mark.integration
-async def test_silence_drill_ends_on_its_timer_and_its_mount_expires(cluster):
+async def test_silence_drill_completes_after_its_duration_and_its_mount_expires(cluster):
     await cluster.start("silence", 1)
     assert (await cluster.wait_for_outcome()).state == "completed"
     assert cluster.events == ["silent", "audible"]
@@ -92,7 +92,7 @@ async def test_silence_drill_stops_when_a_standby_fails(cluster):
     assert cluster.events == ["silent", "audible"]
 
 
-async def test_sealing_ends_a_silence_drill(cluster):
+async def test_stopping_the_drill_service_aborts_a_silence_drill(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
     await cluster.drills.stop()
@@ -150,7 +150,7 @@ async def test_finishing_a_drill_during_the_warmup_injects_no_fault(cluster):
     assert not cluster.has_mount
 
 
-async def test_an_operators_own_mount_at_that_path_is_never_removed(cluster):
+async def test_drill_never_removes_an_operators_mount_at_the_drill_mount_path(cluster):
     await cluster.start("step-down")
     await cluster.wait_for_outcome()
     await cluster.drills.finish()

@@ -21,7 +21,7 @@ def test_the_cooldown_lasts_a_minute_from_the_end_of_the_fault(state, now, block
     assert find_cooldown_blocker(build_record(state), now) == blocker
 
 
-def test_a_clock_that_was_set_back_does_not_block_drills_for_long():
+def test_drill_cooldown_is_ignored_after_a_large_backward_clock_step():
     assert find_cooldown_blocker(build_record(), 995)
     assert not find_cooldown_blocker(build_record(), 100)
 

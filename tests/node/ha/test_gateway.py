@@ -545,7 +545,7 @@ async def test_read_across_a_restore_is_rejected_unless_it_is_node_local(is_acti
 
 
 @pytest.mark.parametrize("where", [Where.USUAL, Where.ANY, Where.ACTIVE])
-async def test_update_on_a_deposed_node_is_retried_only_if_any_node_may_serve_it(monkeypatch, where) -> None:
+async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_any_node(monkeypatch, where) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 60.0)
     harness = GatewayHarness(is_active=True)
     harness.where = where

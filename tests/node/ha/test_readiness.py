@@ -91,7 +91,7 @@ async def test_node_stays_ready_while_its_leader_is_stalled(probe_and_log, monke
     assert not probe.is_failing
 
 
-async def test_stalled_peer_delays_the_failure_of_the_probe_only_once(probe_and_log, monkeypatch):
+async def test_probe_eventually_fails_even_if_a_peer_stays_stalled(probe_and_log, monkeypatch):
     monkeypatch.setattr(readiness, "STALL_SECONDS_MAX", 0.01)
     probe, log = probe_and_log
     log.has_stalled_peer = True

@@ -17,7 +17,7 @@ def roster(store, clock):
     return Roster(store.barrier, lambda: clock[0])
 
 
-async def test_only_a_changed_record_is_written(store, roster) -> None:
+async def test_node_record_is_written_only_if_it_changed(store, roster) -> None:
     assert roster.find("a") == NodeRecord()
     await roster.store_record("a", RECORD)
     assert roster.find("a") == RECORD

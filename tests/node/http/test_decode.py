@@ -296,7 +296,7 @@ def expect_400(error):
 
 @pytest.mark.integration
 @given(st.text(max_size=60).map(lambda text: "/" + text) | st.text("/.%2eEfF?a\x00é", max_size=60))
-def test_arbitrary_target_gives_a_safe_path_or_400(target):
+def test_arbitrary_target_decodes_to_a_safe_path_or_is_rejected_with_400(target):
     try:
         path, _ = split_target(target)
     except WireError as error:
@@ -308,7 +308,7 @@ def test_arbitrary_target_gives_a_safe_path_or_400(target):
 
 
 @given(st.binary(max_size=200) | st.text('{}[]",:\\ue8d0', max_size=200).map(str.encode), st.sampled_from(["", FORM]))
-def test_arbitrary_body_gives_a_dict_or_400(body, content_type):
+def test_arbitrary_body_decodes_to_a_dict_or_is_rejected_with_400(body, content_type):
     try:
         assert isinstance(decode_body(body, content_type, JSONLimits(3, 5, 5)), dict)
     except WireError as error:

@@ -23,7 +23,9 @@ NO_ROLE = r"role \"gone\" does not exist"
         ("read", ISSUER, 500, NO_ISSUER),
     ],
 )
-async def test_a_deleted_object_gets_vaults_status_and_is_not_logged_as_a_failure(operation, path, status, message):
+async def test_request_for_a_missing_object_returns_vaults_status_code_and_logs_no_warning(
+    operation, path, status, message
+):
     async with running_node() as node:
         await node.request("update", "sys/auth/approle", type="approle")
         await node.request("update", "auth/approle/role/web")

@@ -74,7 +74,7 @@ def test_too_many_escapes_are_rejected():
 
 
 @pytest.mark.integration
-def test_long_body_is_checked_in_steps():
+def test_json_limits_of_a_large_body_are_checked_incrementally():
     assert len(list(check_json_limits(b'{"a":"' + b"x" * (32 << 20) + b'"}', JSONLimits()))) > 10
 
 

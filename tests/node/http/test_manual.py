@@ -68,7 +68,7 @@ async def test_compressed_copy_is_served_if_the_client_accepts_it(built_site, ac
         assert (response.body, "Content-Encoding" in response) == (FILES[name], name.endswith(".gz"))
 
 
-async def test_only_the_web_files_of_the_site_are_served(built_site):
+async def test_only_web_assets_inside_the_manual_directory_are_served(built_site):
     outside = built_site.with_name("outside.html")
     outside.write_text("private")
     names = ("../outside.html", "a/../../outside.html", "%2e%2e/outside.html", outside, "a", "a/", "notes.txt")
@@ -85,7 +85,7 @@ async def test_manual_is_not_served_with_the_ui_disabled(built_site):
         assert (await (await node.connect()).get("/ui/manual/")).status == 404
 
 
-async def test_installation_without_the_site_reports_it_missing_and_hides_the_link(site):
+async def test_installation_without_the_manual_returns_404_and_hides_the_ui_link(site):
     async with edge(ui=True) as node:
         client = await node.connect()
         assert b'name="manual"' not in (await client.get("/ui/")).body
@@ -93,7 +93,7 @@ async def test_installation_without_the_site_reports_it_missing_and_hides_the_li
         assert (response.status, "deploy-files" in response.errors[0]) == (404, True)
 
 
-def test_installed_package_ignores_a_site_outside_itself(tmp_path):
+def test_installed_package_ignores_a_manual_built_outside_the_package(tmp_path):
     (tmp_path / "build/site").mkdir(parents=True)
     (tmp_path / "build/site/index.html").touch()
     (tmp_path / "target/strongroom_node/http").mkdir(parents=True)

@@ -42,7 +42,7 @@ async def test_standby_rejects_a_message_for_the_active_node(kind):
 @pytest.mark.parametrize(
     ("path", "status"), [("sys/rekey/init", "204"), ("sys/unseal", "400"), ("sys/init", "400"), ("secret/x", "400")]
 )
-async def test_legacy_ceremony_reaches_only_the_forwardable_ceremony_paths(path, status):
+async def test_legacy_ceremony_message_is_accepted_only_for_forwardable_ceremony_paths(path, status):
     assert await FakeCore().receive("ceremony", msgspec.msgpack.encode(("PUT", path, {}))) == status
 
 

@@ -129,7 +129,7 @@ async def test_stream_closes_the_connection_for_http_1_0_or_connection_close(raw
         assert chunks.closed == 1
 
 
-async def test_an_empty_stream_is_an_empty_body():
+async def test_empty_stream_is_sent_as_an_empty_body():
     async with edge(create_core(FakeChunks(b""))) as node:
         client = await node.connect()
         client.send(GET)

@@ -96,7 +96,7 @@ def measure_gzipped(files):
     return sum(len(gzip.compress(path.read_bytes())) for path in files)
 
 
-def test_the_login_and_each_page_stay_within_their_download_budgets():
+def test_ui_login_and_each_page_stay_within_their_gzipped_size_limits():
     root = ui.DIRECTORY.resolve()
     login = collect_imports(root / "app.js") | {root / "index.html", *root.rglob("*.css")}
     assert measure_gzipped(login) <= LOGIN_BYTES_MAX

@@ -113,7 +113,7 @@ def test_invalid_config_value_keeps_the_default_rule(invalid):
     assert LockoutRule().with_overrides(fields) == LockoutRule()
 
 
-def test_concurrent_attempts_beyond_the_threshold_reveal_no_result(clock):
+def test_concurrent_logins_beyond_the_threshold_are_denied_whether_they_succeed_or_fail(clock):
     """All attempts passed `check` before the first one failed. Only `threshold` of them may learn their result."""
     lockout = UserLockout(clock)
     for _ in range(100):
@@ -195,5 +195,5 @@ def test_lockout_setting_for_a_mount_type_overrides_the_setting_for_all_types(cl
 
 
 @pytest.mark.parametrize("value", [False, "false", "0", ""])
-def test_false_in_any_spelling_does_not_disable_the_lockout(value):
+def test_lockout_disable_set_to_any_form_of_false_leaves_the_lockout_enabled(value):
     assert not LockoutRule().with_overrides({"lockout_disable": value}).disabled

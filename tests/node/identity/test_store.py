@@ -86,7 +86,7 @@ async def test_policy_changes_apply_immediately(identity):
     assert identity.get_policies(entity_id) == ("a", "b")
 
 
-async def test_policies_are_inherited_upward_only(identity):
+async def test_entity_inherits_policies_from_parent_groups_but_not_from_subgroups(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     other_id = await identity.ensure_entity(USERPASS, "bob")
     child = await create_group(identity, "child", "c", members=[entity_id])
@@ -128,7 +128,7 @@ async def test_disabled_or_deleted_entity_is_inactive(identity):
 
 
 @pytest.mark.parametrize("entity_id", ["", "x", "../../core/keyring", "11111111-2222-3333-4444-555555555555"])
-def test_invalid_id_finds_nothing(identity, entity_id):
+def test_lookup_by_an_invalid_id_returns_no_entity_or_group(identity, entity_id):
     assert not identity.is_active(entity_id)
     assert identity.get_entity(entity_id) is None
     assert identity.get_group(entity_id) is None
@@ -324,7 +324,7 @@ async def test_alias_keeps_the_spelling_that_the_operator_wrote(identity):
     assert await identity.ensure_entity(LDAP, "CHIEF", is_typed=True) == entity_id
 
 
-async def test_new_entity_does_not_invalidate_the_cache_of_others(identity):
+async def test_creating_an_entity_does_not_invalidate_other_cached_entities(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     group_id = await create_group(identity, "g", "p", members=[entity_id])
     context = identity.get_template_context(entity_id)

@@ -8,7 +8,7 @@ from support.fakes.acme import Client
 BASE = "https://pki.example/v1/a/c/pki"
 
 
-async def test_a_client_registers_and_orders_by_urls_with_the_namespace(node):
+async def test_acme_client_registers_and_orders_through_urls_that_include_the_namespace(node):
     async def request(operation, path, body=(), token=""):
         return await node.request(operation, f"a/c/pki/{path}", token, body)
 

@@ -64,7 +64,7 @@ async def test_policies_come_from_the_token_namespace_with_paths_relative_to_it(
     assert "a/c/kv/x" in (await node.request("read", "a/c/sys/internal/ui/resultant-acl", token)).data["exact_paths"]
 
 
-async def test_a_denial_covers_every_spelling_in_a_descendant(node):
+async def test_deny_rule_for_a_policy_path_in_a_descendant_namespace_is_case_insensitive(node):
     rules = f'path "a/c/sys/policies/acl/*" {READ} path "a/c/sys/policies/acl/Default" {{ capabilities = ["deny"] }}'
     token = await create_token(node, "", rules)
     assert isinstance(await node.expect_error("read", "a/c/sys/policies/acl/DEFAULT", token), PermissionDenied)
@@ -105,7 +105,7 @@ async def test_request_about_another_token_or_lease_is_authorized_in_the_namespa
     assert not node.accounts.existing
 
 
-async def test_an_accessor_never_leads_into_another_namespace(node):
+async def test_token_accessor_is_invalid_in_other_namespaces(node):
     accessor = (await node.request("update", "a/auth/token/create")).auth.accessor
     for prefix in ("", "b/", "a/c/"):
         error = await node.expect_error("update", f"{prefix}auth/token/lookup-accessor", accessor=accessor)

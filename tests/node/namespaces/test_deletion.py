@@ -45,7 +45,7 @@ async def test_deletion_removes_all_records_and_frees_the_name(node):
 
 
 @pytest.mark.integration
-async def test_a_deletion_waits_for_an_unreachable_system(node):
+async def test_namespace_deletion_waits_until_leases_on_an_unreachable_system_are_revoked(node):
     token = await fill(node)
     node.accounts.is_down = True
     await node.request("delete", "a/sys/namespaces/c")

@@ -106,7 +106,7 @@ async def test_lock_set_by_an_ancestor_needs_its_unlock_key(node):
     await node.request("update", f"a/{UNLOCK}/c", admin, unlock_key=key)
 
 
-async def test_placeholder_of_vaults_cli_counts_as_an_omitted_unlock_key(node):
+async def test_not_set_placeholder_from_the_vault_cli_counts_as_an_omitted_unlock_key(node):
     await node.request("update", f"{LOCK}/a")
     await node.request("update", f"{UNLOCK}/a", unlock_key="(not set)")
     assert not (await node.request("read", "sys/namespaces/a")).data["locked"]

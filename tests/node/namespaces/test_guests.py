@@ -35,7 +35,7 @@ async def list_readable(node, token: str) -> list[str]:
     return readable
 
 
-async def test_a_group_grants_its_policies_in_its_namespace_and_below(node):
+async def test_group_policies_apply_in_the_groups_namespace_and_its_descendants(node):
     ann = await log_in(node)
     assert await list_readable(node, ann.client_token) == []
     await write_group(node, "a/", "readers", READ_KV, member_entity_ids=[ann.entity_id])

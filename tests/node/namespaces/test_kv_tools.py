@@ -73,7 +73,7 @@ async def test_trash_of_an_idle_namespace_is_emptied_after_the_retention_period(
     assert count_records() == [0, 1]
 
 
-async def test_a_restore_counts_against_the_mount_quota(node):
+async def test_restoring_a_mount_from_the_trash_counts_against_the_mount_quota(node):
     await node.request("update", "sys/quotas/namespace/a", max_mounts=1)
     await node.request("delete", "a/sys/mounts/kv")
     await node.request("update", "a/sys/mounts/other", type="kv")

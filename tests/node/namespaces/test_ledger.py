@@ -217,7 +217,7 @@ async def test_rate_limit_covers_all_clients_of_a_namespace_subtree(node):
         ("", True, ["", "a/", "a/c/", "b/"]),
     ],
 )
-async def test_a_rate_limit_of_root_reaches_descendants_if_it_is_inheritable(node, path, inheritable, limited):
+async def test_root_namespace_rate_limit_applies_to_descendants_if_it_is_inheritable(node, path, inheritable, limited):
     await node.request("update", "sys/quotas/rate-limit/q", path=path, inheritable=inheritable, rate=1)
     rejected = []
     for prefix in ("", "a/", "a/c/", "b/"):

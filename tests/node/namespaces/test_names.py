@@ -18,7 +18,7 @@ from strongroom_node.tokens import ids
         *((name, "printable ASCII") for name in ("", "a b", "a+", "*", "a\n", "a%2F", "é")),
     ],
 )
-def test_an_invalid_name_is_rejected_with_its_rule(name, rule):
+def test_invalid_namespace_name_is_rejected_with_the_violated_rule(name, rule):
     with pytest.raises(BadRequest, match=rule):
         validate_name(name)
 

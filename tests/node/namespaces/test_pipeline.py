@@ -57,7 +57,7 @@ async def test_irrevocable_leases_of_descendants_are_counted_on_request(node):
 
 
 @pytest.mark.integration
-async def test_a_tenant_cannot_use_the_identity_of_the_host(node, monkeypatch, tmp_path):
+async def test_tenant_cannot_use_the_ambient_credentials_of_the_node(node, monkeypatch, tmp_path):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIANODE")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "of-the-node")
     monkeypatch.setenv("PGSSLCERT", str(tmp_path / "node.crt"))

@@ -42,7 +42,7 @@ async def test_startup_failover_and_idle_time_open_no_namespace():
 
 
 @pytest.mark.integration
-async def test_a_lease_expires_after_a_failover_while_another_tenant_has_many_due():
+async def test_lease_expiry_after_a_failover_does_not_wait_for_the_backlog_of_another_tenant():
     async with running_node() as node:
         accounts = Accounts().install(node)
         await create_namespaces(node, "busy", "quiet")
@@ -107,7 +107,7 @@ async def test_transit_key_is_rotated_in_a_namespace_without_other_due_work(node
     assert (await node.request("read", "b/transit/keys/k")).data["latest_version"] == 2
 
 
-async def test_a_failing_namespace_is_postponed_and_others_continue(node):
+async def test_failed_lease_expiry_in_one_namespace_is_retried_later_and_does_not_block_others(node):
     for prefix in ("a/", "b/"):
         await node.request("read", f"{prefix}accounts/creds")
 

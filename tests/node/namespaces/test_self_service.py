@@ -109,7 +109,9 @@ async def create_guest(node, root_rules: dict[str, str], group_rules: dict[str, 
         ({"kv/*": "read"}, {"kv/*": "read"}, "no_rule", None),
     ],
 )
-async def test_an_explanation_names_the_rule_that_decides_for_a_guest(node, root_rules, group_rules, reason, rule):
+async def test_explain_reports_the_deciding_rule_for_a_token_from_an_ancestor_namespace(
+    node, root_rules, group_rules, reason, rule
+):
     token = await create_guest(node, root_rules, group_rules)
     data = (await node.request("update", "sys/explain", token, path="a/c/kv/x")).data
     assert (data["path"], data["reason"]) == ("a/c/kv/x", reason)

@@ -86,7 +86,7 @@ async def test_a_token_has_one_cubbyhole_in_each_namespace(node):
     assert (await node.request("read", "a/sys/usage/namespace")).data["leases"] == 0, "a shadow is not counted"
 
 
-async def test_a_new_batch_key_of_root_invalidates_the_batch_tokens_of_all_namespaces(node):
+async def test_rotating_the_root_namespace_batch_key_invalidates_batch_tokens_of_descendants(node):
     token = await create_token(node, "a/c/", type="batch")
     with node.core.store.barrier.root_view.transaction() as tx:
         for key, value in node.core.components.tokens.build_rotation_records().items():

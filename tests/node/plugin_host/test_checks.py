@@ -85,7 +85,7 @@ def test_tls_context_trusts_only_the_certificate_of_the_plugin(is_server):
     assert (context.verify_mode, context.get_ca_certs(binary_form=True)) == (ssl.CERT_REQUIRED, [der])
 
 
-async def test_output_is_sanitized_truncated_and_limited(monkeypatch):
+async def test_plugin_log_output_is_sanitized_truncated_and_rate_limited(monkeypatch):
     monkeypatch.setattr(logs, "time", type("Stopped", (), {"monotonic": lambda: 1.0}))
     output = logs.PluginLog("fake")
     with capture_logs() as records:

@@ -112,7 +112,7 @@ def test_rule_priority_matches_vault(text, expected):
     assert {path: acl.capabilities(path) for path in expected} == expected
 
 
-def test_deny_wins_on_one_pattern_in_either_order():
+def test_deny_overrides_a_grant_on_the_same_pattern_in_either_policy_order():
     for texts in (("read", "deny"), ("deny", "read")):
         acl = compile_acl(*(format_rule("kv/*", name) for name in texts), format_rule("kv/s", "read"))
         assert acl.capabilities("kv/t") == ["deny"]
@@ -143,7 +143,7 @@ def test_leading_slash_does_not_bypass_a_rule():
     assert not acl.check(Operation.READ, "///kv/secret").allowed
 
 
-def test_root_allows_everything_and_help_needs_no_rule():
+def test_root_policy_allows_everything_and_the_help_operation_needs_no_rule():
     root = compile_policies([Policy("root", ())])
     assert root.check(Operation.DELETE, "anything").sudo
     assert root.capabilities("x") == ["root"]
@@ -334,7 +334,7 @@ def test_check_cost_is_independent_of_the_number_of_rules():
         )
 
 
-def test_check_costs_the_same_however_many_rules_match():
+def test_check_cost_is_independent_of_the_number_of_matching_rules():
     def count_steps(limit):
         patterns = ["kv/" + "/".join(names) + "/+" for names in itertools.product("a+", repeat=9)][:limit]
         acl = compile_policies([Policy("p", tuple(PathRule(pattern, capability.READ) for pattern in patterns))])

@@ -97,7 +97,7 @@ def test_acls_derived_from_one_policy_set_stay_within_their_memory_limit(kind, m
     assert measure_retained_bytes(use_cache) < 0.6 * BUDGET_BYTES
 
 
-async def test_large_set_with_a_deny_all_policy_is_cached_until_that_policy_is_rewritten():
+async def test_acl_of_a_large_policy_set_with_a_deny_all_policy_is_cached_until_it_is_rewritten():
     texts = {"long": build_policy("kv/N", 500), "lost": DENY_ALL_TEXT}
     generation = [0]
     cache = create_cache(texts, lambda: generation[0])
@@ -142,7 +142,7 @@ async def test_large_policy_is_compiled_for_a_case_insensitive_path_on_a_thread(
 
 
 @pytest.mark.parametrize("names", [("a", "b"), ("a", "missing", "b")])
-def test_change_of_one_policy_of_a_set_applies_at_the_next_generation(names):
+def test_cached_acl_reflects_a_changed_policy_once_the_generation_advances(names):
     texts = {"a": build_policy("a", 1), "b": build_policy("b", 1)}
     generation = 0
     cache = create_cache(texts, lambda: generation)

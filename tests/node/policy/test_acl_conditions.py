@@ -25,7 +25,7 @@ def decide(path, operation="read", entity_name="x", **texts):
 
 @pytest.mark.parametrize("controlled", ["kv/x", "kv/*", "+/x", "kv/{{identity.entity.name}}"])
 @pytest.mark.parametrize("other", ["kv/x", "kv/*", "*", "kv/{{identity.entity.name}}"])
-def test_another_policy_never_lifts_a_control_group(controlled, other):
+def test_grant_in_another_policy_never_bypasses_a_control_group(controlled, other):
     assert decide("kv/x", a=build_rule(controlled, ""), b=build_rule(other)) == "approve"
     assert decide("kv/x", a=build_rule(other), b=build_rule(controlled, "")) == "approve"
 

@@ -88,7 +88,7 @@ def run_command(*arguments):
 
 
 @pytest.mark.parametrize("prefix", ["/v1/", "v1/", "https://vault.test:8200/v1/"])
-def test_a_path_from_a_url_causes_a_warning_unless_a_mount_is_named_v1(tmp_path, prefix):
+def test_path_with_the_v1_prefix_causes_a_warning_unless_a_policy_uses_that_prefix(tmp_path, prefix):
     (tmp_path / "app.hcl").write_text(APP)
     (tmp_path / "t.hcl").write_text(FAILING.replace("write ", f"read {prefix}"))
     assert 't.hcl:2: test "no writes"' in run_command(tmp_path)[1].partition("has a path with /v1/")[0]

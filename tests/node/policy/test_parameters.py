@@ -79,7 +79,7 @@ def test_parameter_values_that_are_not_denied_are_allowed():
         ("metadata", {"a": "1"}, [{"a": "1"}, "a=1"], [{"a": "2"}, {"a": "1", "b": "2"}]),
     ],
 )
-def test_allowed_value_passes_in_any_representation_and_no_other_does(name, allowed, values, others):
+def test_allowed_value_is_accepted_in_any_representation_and_other_values_are_denied(name, allowed, values, others):
     assert [value for value in values if not is_allowed(name, value, allowed=[allowed])] == []
     assert [value for value in others if is_allowed(name, value, allowed=[allowed])] == []
 

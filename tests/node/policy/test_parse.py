@@ -118,7 +118,7 @@ def test_json_rule_with_only_nested_objects_is_parsed():
     assert rule.allowed == {"a": ()}
 
 
-def test_invalid_restriction_gives_a_warning():
+def test_invalid_mfa_methods_value_is_parsed_with_a_warning():
     policy = parse_policy("p", 'path "x" { capabilities = ["read"] mfa_methods = "a" }')
     assert policy.warnings == ('path "x": mfa_methods must be a list of names, so this rule denies all access',)
 

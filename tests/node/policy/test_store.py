@@ -72,7 +72,7 @@ async def test_invalid_policy_write_is_rejected(policies, name, text, reason):
 @pytest.mark.parametrize(
     ("name", "reason"), [("root", 'cannot delete "root" policy'), ("Default", "cannot delete default policy")]
 )
-async def test_root_and_default_cannot_be_deleted(policies, name, reason):
+async def test_root_and_default_policies_cannot_be_deleted(policies, name, reason):
     with pytest.raises(BadRequest) as caught:
         await policies.delete(name)
     assert caught.value.messages == (reason,)

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from strongroom_node.quotas.bucket import TABLE_BYTES, RateLimit, RateLimitBuckets, RateLimits
 
 
-def test_window_allows_the_rate_and_then_rejects():
+def test_requests_above_the_rate_are_rejected_per_client_until_the_next_window():
     rule = RateLimit(name="q", rate=2.0, interval=60.0)
     buckets = RateLimitBuckets()
     assert [buckets.count_request(rule, "10.0.0.1", 0.0).allowed for _ in range(3)] == [True, True, False]
@@ -15,7 +15,7 @@ def test_window_allows_the_rate_and_then_rejects():
     assert buckets.count_request(rule, "10.0.0.1", 60.0).allowed
 
 
-def test_processes_that_share_a_table_share_the_rate():
+def test_processes_that_share_a_bucket_table_share_one_rate_limit():
     rule, table = RateLimit(name="q", rate=2.0, interval=60.0), bytearray(TABLE_BYTES)
     first, second, other_key = (
         RateLimitBuckets(table, b"k"),

@@ -55,7 +55,7 @@ async def test_lock_has_one_holder_and_moves_to_the_new_leader_after_a_step_down
     assert consul.sessions == {}
 
 
-async def test_the_key_always_has_the_flags_that_vault_requires(consul):
+async def test_consul_lock_key_has_vaults_flags_while_held_and_after_release(consul):
     first = Contender(consul, "one")
     first.lock.start()
     await wait_until(lambda: first.leads)
@@ -66,7 +66,7 @@ async def test_the_key_always_has_the_flags_that_vault_requires(consul):
     await first.lock.stop()
 
 
-async def test_holder_that_cannot_lead_releases_the_lock(consul, monkeypatch):
+async def test_lock_holder_that_cannot_become_leader_releases_the_lock(consul, monkeypatch):
     monkeypatch.setattr(lock, "LEADERSHIP_TIMEOUT_SECONDS", 0.05)
     cut_off, healthy = Contender(consul, "cut off"), Contender(consul, "well")
     cut_off.can_lead = False

@@ -107,7 +107,7 @@ async def test_policies_apply_and_only_a_failed_login_sets_the_failure_header(no
     assert build_exception_response(failed.value).headers == {"X-Vault-Inline-Auth-Failed": "true"}
 
 
-async def test_lease_is_rejected_before_the_account_is_created(node):
+async def test_inline_auth_request_for_a_lease_is_rejected_before_the_account_is_created(node):
     accounts = Accounts().install(node)
     await node.request("update", "sys/mounts/accounts", type="accounts")
     with pytest.raises(BadRequest, match="cannot generate leases"):
@@ -136,7 +136,7 @@ async def test_bound_cidrs_of_the_role_apply(node):
         await send(node, HEADERS)
 
 
-async def test_cubbyhole_is_not_written(node):
+async def test_cubbyhole_write_with_inline_auth_is_rejected(node):
     with pytest.raises(BadRequest):
         await send(node, HEADERS, "update", "cubbyhole/a", data={"a": "b"})
 

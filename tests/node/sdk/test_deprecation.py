@@ -95,7 +95,7 @@ def test_old_names_are_hidden_from_introspection():
     assert "SystemAway" not in dir(errors)
 
 
-def test_star_import_of_a_moved_module_has_its_names():
+def test_star_import_of_a_moved_module_imports_its_names_with_a_warning():
     with pytest.warns(DeprecationWarning, match="is deprecated"):
         assert "parse_size" in run_import("from strongroom_node.sdk.sizes import *")
 

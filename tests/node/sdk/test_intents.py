@@ -55,7 +55,7 @@ async def test_failed_creation_is_cleaned_up_only_if_its_outcome_is_known(errors
     assert intent.steps == steps.split()
 
 
-async def test_a_rejected_retry_does_not_hide_an_earlier_unknown_outcome():
+async def test_intent_is_kept_if_a_retry_is_rejected_after_a_call_with_an_unknown_outcome():
     intent = RecordingIntent()
 
     async def create():

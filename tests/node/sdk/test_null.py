@@ -68,7 +68,7 @@ async def test_null_has_the_effect_that_it_has_in_vault(node):
 
 
 @pytest.mark.integration
-async def test_null_removes_policies_and_keeps_the_password(node):
+async def test_null_clears_token_policies_and_leaves_the_password_unchanged(node):
     await node.request("update", USER, password="x", token_policies=["admin"])
     await node.request("update", USER, password=None, password_hash=None, token_policies=None)
     login = await node.request("update", "auth/userpass/login/ann", "", password="x")
@@ -89,7 +89,7 @@ async def test_null_at_creation_is_the_empty_value_and_not_the_default(node):
 
 
 @pytest.mark.parametrize("path", [ROLE, "auth/token/roles/web"])
-async def test_null_keeps_the_token_type(node, path):
+async def test_null_token_type_leaves_the_stored_type_unchanged(node, path):
     await node.request("update", path, token_type="batch", orphan=True, renewable=False)
     await node.request("update", path, token_type=None)
     assert (await node.request("read", path)).data["token_type"] == "batch"
@@ -124,7 +124,7 @@ async def test_denied_empty_list_is_denied_in_every_spelling(node, denied):
         assert isinstance(await node.expect_error("update", ROLE, token, token_bound_cidrs=empty), PermissionDenied)
 
 
-async def test_null_keeps_the_limits_of_a_namespace(node):
+async def test_null_leaves_the_quota_limits_of_a_namespace_unchanged(node):
     limits = {"max_bytes": 1 << 30, "max_leases": 5, "max_mounts": 6, "max_namespaces": 7, "rate": 8000}
     await node.request("update", "sys/namespaces/team")
     await node.request("update", "sys/quotas/namespace/team", **limits)

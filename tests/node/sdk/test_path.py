@@ -28,7 +28,7 @@ def match_path(relative, operation=Operation.READ):
     return None if match is None else (match[0].pattern, match[1])
 
 
-def test_patterns_capture_one_segment_or_the_rest():
+def test_path_parameter_captures_one_segment_or_all_remaining_segments():
     assert match_path("config") == ("config", {})
     assert match_path("users/ann") == ("users/{name}", {"name": "ann"})
     assert match_path("users/ann/password", Operation.UPDATE) == ("users/{name}/password", {"name": "ann"})

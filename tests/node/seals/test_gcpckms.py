@@ -79,7 +79,7 @@ async def test_a_corrupted_response_is_never_used(gcp, seal):
             await call
 
 
-async def test_a_rejection_names_its_cause_but_no_key_or_account(gcp, seal, account, crypto_key):
+async def test_kms_rejection_reports_its_cause_without_the_project_name(gcp, seal, account, crypto_key):
     blob = await seal.wrap(KEY)
     causes = {
         "disabled": lambda: setattr(crypto_key, "is_enabled", False),
@@ -121,7 +121,7 @@ def test_the_environment_overrides_the_stanza():
     assert merged == {"project": "p", "region": "r", "credentials": "c", "key_ring": "a", "crypto_key": "b"}
 
 
-def test_a_server_unseals_with_the_identity_of_its_instance(gcp, account, crypto_key, tmp_path):
+def test_server_auto_unseals_with_the_service_account_of_its_instance(gcp, account, crypto_key, tmp_path):
     gcp.host_account, gcp.clock.now = account, time.time()
     stanza = f'seal "gcpckms" {{\n project = "{PROJECT}"\n key_ring = "ring"\n crypto_key = "unseal"\n}}'
     with running_production(tmp_path, stanza) as server:

@@ -50,7 +50,7 @@ def build_certificate(*names, issuer="CA", not_before=0.0, not_after=3 * MINUTE,
     return builder.sign(signer or key, hashes.SHA256())
 
 
-def test_renewal_is_due_after_two_thirds_of_the_validity_or_for_other_names():
+def test_renewal_is_due_after_two_thirds_of_the_validity_or_if_the_sans_differ():
     current = build_certificate("a.example.com", "127.0.0.1")
     names = ["127.0.0.1", "a.example.com"]
     assert not is_renewal_due(current, names, 2 * MINUTE - 1)

@@ -114,7 +114,7 @@ def test_invalid_migration_configuration_is_rejected(tmp_path, text, reason):
         migrate([str(file)], {})
 
 
-def test_a_terminal_shows_the_steps_and_the_number_of_records(tmp_path):
+def test_migrate_shows_its_steps_and_record_count_on_a_terminal(tmp_path):
     records = SimpleNamespace(items=lambda: ((b"logical/%04d" % number, b"x") for number in range(1500)))
     import_state_into_directory(tmp_path / "a", ExportedState(records, 7, 1))
     file, terminal = tmp_path / "migrate.hcl", io.StringIO()

@@ -131,7 +131,7 @@ async def test_node_headers_are_sent_only_if_enabled(tmp_path):
     assert await fetch_node_headers(tmp_path, "") == {"X-Vault-Hostname": None, "X-Vault-Raft-Node-ID": None}
 
 
-async def test_first_log_failure_stops_the_node(dev):
+async def test_journal_failure_stops_the_node_and_only_the_first_failure_is_recorded(dev):
     dev.fail(JournalCorrupt("the disk is gone"))
     dev.fail(OSError("later"))
     assert dev.ended.is_set()

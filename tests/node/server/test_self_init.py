@@ -227,7 +227,7 @@ async def test_unusable_stanza_stops_the_start_before_anything_is_written(tmp_pa
     assert (finding.about, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
 
 
-async def test_empty_node_without_a_variable_or_a_reachable_peer_explains_how_to_rejoin(tmp_path):
+async def test_missing_variable_error_explains_how_to_rejoin_if_no_peer_is_reachable(tmp_path):
     retry_join = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
     with pytest.raises(ConfigInvalid, match=r"FIRST_PASSWORD is not set\. .*start one of its nodes first"):
         async with running_node(write_config(tmp_path, ADMINISTRATOR, "raft", storage_settings=retry_join), {}):

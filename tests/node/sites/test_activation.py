@@ -45,7 +45,7 @@ async def test_a_wrong_expired_revoked_or_reused_token_is_rejected(pair, monkeyp
     await assert_rejected(pair, "enable", await pair.add_site("north"), token, "already been used")
 
 
-async def test_a_cluster_with_data_needs_force_and_the_token_stays_unused(pair):
+async def test_enabling_a_secondary_with_data_needs_force_and_a_rejection_consumes_no_token(pair):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
     await pair.west.request("update", "sys/policies/acl/own", policy='path "a" { capabilities = ["read"] }')
@@ -63,7 +63,7 @@ async def test_a_secondary_does_not_follow_a_foreign_cluster(pair):
     await assert_rejected(pair, "update-primary", pair.west, await pair.issue_token(foreign), "foreign cluster")
 
 
-async def test_a_revoked_secondary_gets_neither_writes_nor_the_next_key(pair):
+async def test_revoked_secondary_receives_neither_later_writes_nor_the_rotated_barrier_key(pair):
     await pair.link()
     await pair.east.dr("primary/revoke-secondary", id="west")
     await pair.east.request("update", "kv/data/later", data={"a": "b"})
@@ -113,7 +113,7 @@ async def test_a_secondary_on_an_older_format_blocks_the_format_upgrade_of_the_p
 
 
 @pytest.mark.parametrize(("path", "contents"), [("sys/namespaces/own", "namespaces"), ("identity/entity", "entities")])
-async def test_cluster_with_only_a_namespace_or_an_entity_needs_force(pair, path, contents):
+async def test_enabling_a_secondary_that_has_only_a_namespace_or_an_entity_needs_force(pair, path, contents):
     await pair.east.dr("primary/enable")
     await pair.west.request("update", path)
     await assert_rejected(pair, "enable", pair.west, await pair.issue_token(pair.east), f"has {contents}.*force")

@@ -158,7 +158,7 @@ async def test_secondary_read_is_never_older_than_the_index_header_of_the_reques
     assert (await west.read("kv/data/a", headers=replicated))["data"] == {"value": "c"}
 
 
-async def test_a_watch_reports_a_change_when_its_client_switches_sites(pair):
+async def test_watch_index_includes_a_site_offset_so_that_a_site_switch_reports_a_change(pair):
     await pair.east.request("update", "kv/data/a", data={"a": "b"})
     await pair.link()
     offsets = {site.core.components.watchers.site_offset for site in pair.sites}

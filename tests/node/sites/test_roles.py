@@ -208,7 +208,7 @@ async def test_a_disabled_secondary_keeps_its_data_and_accepts_writes(pair):
     assert await pair.west.read("sys/replication/dr/status") == {"mode": "disabled"}
 
 
-async def test_lost_lease_whose_mount_or_namespace_was_lost_is_reported_and_logged(pair):
+async def test_lease_lost_in_a_failover_with_its_mount_or_namespace_is_reported_as_unrevoked(pair):
     east, west = pair.east, pair.west
     await pair.link()
     await pair.partition()

@@ -77,7 +77,7 @@ async def test_promotion_after_a_demotion_is_lossless_even_if_the_primary_respon
     assert (await pair.west.dr("secondary/promote")).data["exact"]
 
 
-async def test_a_merged_loss_report_is_kept_but_not_sent_again(pair):
+async def test_merged_loss_report_stays_readable_on_both_sites_and_is_not_resent(pair):
     east, west = pair.east, pair.west
     await pair.link()
     await pair.partition()

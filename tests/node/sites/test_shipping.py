@@ -129,7 +129,7 @@ async def test_a_secondary_that_is_ahead_of_its_primary_stops_and_keeps_its_data
 
 
 @pytest.mark.parametrize("source", ["memory", "disk"])
-async def test_position_is_valid_only_with_the_last_write_that_precedes_it(pair, source):
+async def test_replication_position_is_valid_only_if_its_last_write_matches_the_log(pair, source):
     east = pair.east
     await east.dr("primary/enable")
     context = east.core.replication.context

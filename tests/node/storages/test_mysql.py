@@ -34,7 +34,7 @@ def list_notices(settings: str) -> list[str]:
     return [str(notice) for notice in loaded.notices]
 
 
-def test_plaintext_and_settings_without_effect_are_reported():
+def test_plaintext_connection_and_ignored_settings_cause_notices():
     (notice,) = list_notices("")
     assert "set tls_ca_file, or plaintext_connection_allowed" in notice
     assert list_notices('plaintext_connection_allowed = "true" ha_enabled = "true"') == []
@@ -43,7 +43,7 @@ def test_plaintext_and_settings_without_effect_are_reported():
     assert 'ha_enabled of storage "mysql" has no effect' in ha_enabled
 
 
-def test_the_environment_overrides_the_login():
+def test_environment_variables_override_the_mysql_username_and_password():
     text = 'storage "mysql" { username = "file" }\n'
     storage = load(text, VAULT_MYSQL_USERNAME="u", VAULT_MYSQL_PASSWORD="hunter2").config.storage
     assert (storage.settings["username"], storage.settings["password"]) == ("u", "hunter2")

@@ -65,7 +65,7 @@ async def test_secret_key_granularity_applies_once_the_association_is_set_again(
     assert [entry["sub_key"] for entry in await synced.read_entries()] == ["user"]
 
 
-async def test_a_secret_that_is_too_large_names_the_limit(synced, node, store):
+async def test_oversized_secret_is_not_synced_and_the_error_states_the_size_limit(synced, node, store):
     await synced.write("app", text="x" * 70_000)
     assert await synced.settle() == ["CLIENT_SIDE_ERROR"]
     assert "too large: it has 70011 bytes" in (await synced.read_entries())[0]["error"]
@@ -247,7 +247,7 @@ async def test_gcp_keeps_exactly_one_version_if_any_response_is_lost(synced, sto
 
 
 @only("gcp-sm")
-async def test_gcp_secrets_have_the_replication_policy(sync, node, store):
+async def test_gcp_secret_is_created_with_the_replication_policy_of_its_destination(sync, node, store):
     await node.request("patch", sync.path, locational_kms_keys={"us-east1": "projects/p/key"})
     await sync.write("app", n=1)
     await sync.associate("app")

@@ -51,7 +51,7 @@ async def test_secret_is_sent_to_a_private_address_only_once_it_is_allowed(sync,
     assert (await sync.settle(60), store.read_values()) == (["SYNCED"], {"app": '{"n":1}'})
 
 
-async def test_write_during_a_delivery_is_delivered_too(synced, store, run_before):
+async def test_write_during_a_delivery_is_synced_by_a_later_delivery(synced, store, run_before):
     run_before(DestinationSession, "connect", lambda: synced.write("app", n=3))
     await synced.write("app", n=2)
     await synced.settle()
@@ -83,7 +83,7 @@ async def test_destination_that_is_being_purged_accepts_no_new_association(synce
     assert len(await synced.read_entries()) == 1
 
 
-async def test_write_of_a_destination_does_not_overwrite_a_concurrent_one(sync, node, run_before):
+async def test_destination_update_is_rejected_after_a_concurrent_update(sync, node, run_before):
     run_before(destinations, "_resolve_location", lambda: node.request("patch", sync.path, custom_tags={"a": "1"}))
     with pytest.raises(BadRequest, match="modified concurrently"):
         await node.request("patch", sync.path, custom_tags={"b": "2"})

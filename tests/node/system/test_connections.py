@@ -51,7 +51,7 @@ async def collect_periodic_gauges(node):
     return select_gauges(metrics.usage)
 
 
-async def test_connection_is_unused_before_the_first_call(node):
+async def test_connection_state_is_reported_as_unused_before_the_first_call(node):
     assert await read_connection(node) == {
         "mount": "accounts/",
         "connection": "",

@@ -62,7 +62,7 @@ def create_token(cluster, name):
     return cluster.root(cluster.leader(), "POST", "auth/token/create", body).body["auth"]["client_token"]
 
 
-def test_hint_after_a_403_leads_to_the_explanation(cluster, strongroom, tmp_path):
+def test_cli_hint_after_a_403_is_a_command_that_explains_the_denial(cluster, strongroom, tmp_path):
     token = create_token(cluster, "explained")
     hint = strongroom("kv", "get", "secret/team/db", token=token)[1].partition("To see why: strongroom ")[2]
     code, text = strongroom(*hint.splitlines()[0].split(), f"password={MARKED}", token=token)

@@ -29,7 +29,7 @@ async def test_converted_cluster_is_on_hold_and_returns_the_report_of_the_comman
         assert [entry["path"] for entry in node.report["omitted"]] == ["scheduler/"]
 
 
-async def test_report_may_exceed_the_size_of_a_record(node):
+async def test_takeover_report_may_exceed_the_maximum_record_size(node):
     report = {"omitted": [f"{number:0500}" for number in range(VALUE_BYTES_MAX // 400)]}
     await node.core.components.hold.start(report, node.time)
     assert (await node.request("read", "sys/takeover")).data["omitted"] == report["omitted"]

@@ -119,7 +119,9 @@ def test_full_disk_leaves_the_storage_empty(command, storage, tmp_path, full):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["raft", "postgres", "mariadb"])
-def test_takeover_succeeds_after_a_signal_and_a_kill(command, storage, tmp_path, monkeypatch, request, kind):
+def test_takeover_can_be_rerun_after_it_was_terminated_or_killed(
+    command, storage, tmp_path, monkeypatch, request, kind
+):
     addresses = f'api_addr = "http://127.0.0.1:1"\ncluster_addr = "https://127.0.0.1:{free_port()}"'
     new = f'"raft" {{\npath = "{tmp_path}/data"\nnode_id = "one"\n}}'
     if kind != "raft":

@@ -44,7 +44,7 @@ def test_metric_names_are_sanitized_for_prometheus():
     assert to_prometheus_name("1.kv/ü") == "_1_kv__"
 
 
-def test_the_summary_has_vaults_shape():
+def test_json_metrics_summary_matches_vaults_format():
     body = json.loads(render_json_summary(FAMILIES, 1_700_000_007.5))
     assert list(body) == ["Timestamp", "Gauges", "Points", "Counters", "Samples"]
     assert body["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"

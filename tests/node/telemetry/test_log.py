@@ -171,7 +171,7 @@ def test_dropped_messages_are_not_rendered(log):
     assert writes == []
 
 
-async def test_a_tenants_lines_name_its_namespace(log, stream):
+async def test_log_lines_of_a_tenant_include_its_namespace_id(log, stream):
     async with running_node() as node:
         (namespace_id,) = await create_namespaces(node, "a")
         for prefix in ("a/", ""):

@@ -43,7 +43,7 @@ def test_json_line_has_vaults_keys():
 
 
 @pytest.mark.parametrize("render", [format_standard_line, format_json_line])
-def test_no_value_can_forge_a_line(render):
+def test_control_characters_in_a_value_cannot_inject_a_log_line(render):
     for message in (build_message(HOSTILE), build_message(path=HOSTILE), build_message(name=HOSTILE)):
         line = render(message)
         assert line.count("\n") == 1

@@ -47,7 +47,7 @@ def test_calls_of_a_seal_are_counted():
     assert "vault_seal_encrypt 2\n" in scrape(metrics)
 
 
-def test_every_scrape_can_be_parsed_and_names_a_metric_once():
+def test_prometheus_scrape_is_parsable_and_has_no_duplicate_metric_names():
     metrics = Metrics()
     for mount in ("a-b/", "a/b/", "ä/"):
         metrics.request(0.001, mount, "read")

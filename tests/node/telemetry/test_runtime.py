@@ -23,5 +23,5 @@ def test_runtime_metrics_report_memory_and_garbage_collection():
     assert runtime._on_collection not in gc.callbacks
 
 
-async def test_tasks_are_counted_inside_a_loop():
+async def test_num_goroutines_metric_counts_asyncio_tasks():
     assert {reading.name: reading.value for reading in RuntimeMetrics().readings()}["runtime.num_goroutines"] >= 2

@@ -9,7 +9,7 @@ from strongroom_cluster.stats import ObservationRing
 from strongroom_node.telemetry.series import RING_SIZE, BoundedSeries, Counter, Summary, WatchedCounter, WatchedSummary
 
 
-def test_summary_counts_all_values_and_takes_quantiles_of_the_latest():
+def test_summary_counts_all_values_and_computes_quantiles_from_the_most_recent_ones():
     summary = Summary()
     for number in range(RING_SIZE * 3):
         summary.observe(number)
@@ -21,7 +21,7 @@ def test_summary_counts_all_values_and_takes_quantiles_of_the_latest():
 
 @pytest.mark.integration
 @given(st.lists(st.floats(0, 1e6), min_size=1, max_size=RING_SIZE))
-def test_quantiles_are_those_of_the_sorted_list(values):
+def test_quantiles_match_the_nearest_rank_in_the_sorted_values(values):
     summary = Summary()
     for value in values:
         summary.observe(value)

@@ -127,7 +127,7 @@ async def test_batch_token_is_invalid_once_its_parent_is_used_up(harness):
     assert harness.tokens.lookup(token) is None
 
 
-def test_batch_token_has_only_one_spelling():
+def test_non_canonical_base64_encoding_of_a_batch_token_is_rejected():
     """Each further spelling would have an audit hash and a limit on watches of its own."""
     for name in ("a", "ab", "abc"):
         token = batch.encrypt_token(KEY, replace(ENTRY, display_name=name * 100))

@@ -131,7 +131,7 @@ def test_missing_batch_or_limited_use_parent_is_rejected():
             require_parent(parent)
 
 
-def test_batch_token_rejects_limits_and_is_not_renewable():
+def test_batch_token_is_not_renewable_and_cannot_have_num_uses_period_or_explicit_max_ttl():
     for request, name in (
         (TokenRequest(type="batch", num_uses=1), "num_uses"),
         (TokenRequest(type="batch", period=5), "period"),

@@ -209,7 +209,7 @@ async def test_invalid_role_name_is_rejected_as_a_request_error(node):
             await node.request("update", f"auth/token/roles/{name}", orphan=True)
 
 
-async def test_unknown_policy_gives_a_warning(node):
+async def test_token_creation_with_an_unknown_policy_returns_a_warning(node):
     response = await node.request("update", "auth/token/create", policies=["nosuch", "default"])
     assert response.warnings == ['Policy "nosuch" does not exist']
 

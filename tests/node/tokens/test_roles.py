@@ -53,7 +53,7 @@ def test_deprecated_fields_are_returned_while_they_are_in_use():
     assert warnings == ["Both 'token_period' and deprecated 'period' value supplied, ignoring the deprecated value"]
 
 
-def test_explicit_max_ttl_above_the_mount_limit_gives_a_warning():
+def test_explicit_max_ttl_above_the_mount_limit_returns_a_warning():
     _, warnings = apply_update(NEW, token_explicit_max_ttl=2000.0)
     assert warnings[0].startswith("Given explicit max TTL of 2000 is greater than system/mount allowed value of 1000")
 

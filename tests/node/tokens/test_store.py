@@ -33,7 +33,7 @@ async def test_token_is_rejected_at_its_expiry_before_any_sweep(harness):
     assert harness.tokens.get_stored(entry.key) is not None
 
 
-async def test_accessor_finds_the_entry_but_is_not_a_token(harness):
+async def test_accessor_resolves_to_the_token_entry_but_is_not_accepted_as_a_token(harness):
     token, entry = await harness.token()
     assert harness.tokens.lookup_accessor(entry.accessor) == entry
     assert harness.tokens.lookup(entry.accessor) is None
@@ -46,7 +46,7 @@ async def test_accessor_finds_the_entry_but_is_not_a_token(harness):
 @pytest.mark.parametrize(
     "text", ["", "x", "hvs.", "hvs." + "é" * 24, "\udcff", "a/../b", "x" * 100_000, "hvb.", "\x00"]
 )
-async def test_malformed_token_or_accessor_finds_nothing(harness, text):
+async def test_lookup_of_a_malformed_token_or_accessor_returns_none(harness, text):
     assert harness.tokens.lookup(text) is None
     assert harness.tokens.lookup_accessor(text) is None
 

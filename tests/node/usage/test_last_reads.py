@@ -18,7 +18,7 @@ def create_last_reads(view, existing, now):
     return LastReads(view, secrets, lambda: now)
 
 
-def test_only_a_permitted_read_counts_as_a_read():
+def test_last_read_time_ignores_denied_reads_and_writes():
     counters = [
         build_counter("read", DAY),
         build_counter("denied", DAY, is_allowed=False),

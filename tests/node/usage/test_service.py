@@ -84,7 +84,7 @@ async def test_nothing_is_counted_or_stored_if_tracking_is_disabled():
 
 
 @pytest.mark.parametrize(("error", "expected"), [(LogBusy, 1), (CommitUnknown, 0)])
-async def test_only_a_rejected_flush_is_repeated(node, monkeypatch, error, expected):
+async def test_failed_counter_flush_is_retried_only_if_it_was_rejected(node, monkeypatch, error, expected):
     async def fail(_self, _counters):
         raise error("no")
 
@@ -95,7 +95,7 @@ async def test_only_a_rejected_flush_is_repeated(node, monkeypatch, error, expec
 
 
 @pytest.mark.integration
-async def test_merging_preserves_the_totals_and_old_days_expire(node):
+async def test_merging_counters_preserves_the_totals_and_old_daily_counters_expire(node):
     usage, view = node.core.components.usage, node.core.components.barrier.view("counters/requests/")
     for _ in range(4 * 10):
         await node.request("read", "secret/data/db")

@@ -238,7 +238,7 @@ def test_only_the_boot_flag_detects_a_record_that_its_component_cannot_decode(ve
     assert message in verdict.error
 
 
-def test_a_terminal_gets_a_progress_bar_and_a_summary(verify, sample):
+def test_verify_shows_progress_and_a_summary_on_a_terminal(verify, sample):
     outcome = verify(sample.archive, output="table", stderr=Terminal())
     assert "Step 1 of 3: Reading: 100%" in outcome.err
     assert "Step 2 of 3: Decrypting" in outcome.err

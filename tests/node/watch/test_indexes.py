@@ -109,7 +109,7 @@ async def test_large_listings_cannot_be_watched_and_must_be_polled(node, monkeyp
     assert result["refused"] == dict.fromkeys(("v1/a/", "v1/c/"), "cannot be watched")
 
 
-async def test_invalid_name_rejects_only_its_path(node):
+async def test_unwatchable_path_is_rejected_without_failing_the_other_paths_of_the_watch(node):
     await node.request("update", "sys/mounts/db", type="database")
     paths = ("v1/" + "a" * 600, "v1/" + "a" * 600 + "/", "db/static-creds/a b", "db/creds/app")
     result = await watch(node, paths=dict.fromkeys((*paths, "v1/a")))
@@ -251,7 +251,7 @@ async def test_same_path_has_its_own_index_in_each_namespace(node):
     assert changed["v1/a"] > changed["team/v1/a"] == 0
 
 
-async def test_watch_is_denied_by_a_rule_for_another_spelling_of_the_name(node):
+async def test_watch_of_a_policy_is_denied_by_a_deny_rule_that_differs_only_in_case(node):
     rules = 'path "sys/policies/acl/*" { capabilities = ["read"] }'
     await node.policy("watcher", rules + 'path "sys/policies/acl/hidden" { capabilities = ["deny"] }')
     token = await node.token("watcher")

@@ -139,14 +139,14 @@ async def test_queued_event_outlives_the_window_of_the_event_log(hook, monkeypat
     assert hook.receiver.list_subjects() == ["wanted"]
 
 
-async def test_position_is_stored_after_events_that_the_webhook_does_not_select(hook, monkeypatch):
+async def test_event_log_position_advances_past_events_that_the_webhook_does_not_select(hook, monkeypatch):
     monkeypatch.setattr(collector, "POSITION_STORE_DELAY_SECONDS", 0.01)
     await hook.create(event_types="other")
     await hook.write_secrets("a")
     await wait_until(lambda: get_state(hook).position == hook.node.core.components.node.event_log.get_position())
 
 
-async def test_next_active_node_resumes_the_queue_and_the_log(hook):
+async def test_next_active_node_delivers_queued_and_uncollected_events(hook):
     hook.receiver.respond_with(respond(200), hang, respond(200))
     await hook.create()
     await hook.write_secrets("delivered", "in-flight", "queued")

@@ -11,7 +11,7 @@ from strongroom_node.workers.read_index import WorkerReadIndex
 
 
 @pytest.mark.integration
-async def test_reads_during_a_request_in_flight_share_the_next_request() -> None:
+async def test_reads_that_arrive_during_a_read_index_request_share_the_next_one() -> None:
     sent: list[int] = []
 
     def send() -> bool:

@@ -19,7 +19,7 @@ async def expect_join_error(port: int, ca: trustme.CA) -> str:
     return str(raised.value)
 
 
-async def test_unreachable_member_gives_the_same_message_each_time() -> None:
+async def test_join_error_for_an_unreachable_member_has_the_same_message_on_each_attempt() -> None:
     """Otherwise the log limiter would not recognize the repetition, and would log a line every two seconds."""
     port, ca = free_port(), trustme.CA()
     message = f"https://localhost:{port}: Connection refused"

@@ -193,7 +193,7 @@ async def test_no_snapshot_is_written_to_a_nearly_full_disk(node, monkeypatch):
     assert staging.SPARE_BYTES < 1 << 60
 
 
-async def test_incomplete_file_of_a_crash_is_deleted(node):
+async def test_incomplete_snapshot_file_left_by_a_crash_is_deleted(node):
     await configure(node)
     directory = node.store.directory / "snapshots" / "daily"
     directory.mkdir(parents=True)

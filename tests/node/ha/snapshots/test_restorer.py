@@ -400,7 +400,7 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
         restorer.close()
 
 
-async def test_snapshot_that_was_saved_on_hold_reinstates_the_hold(node):
+async def test_restoring_a_snapshot_saved_during_the_takeover_hold_reinstates_the_hold(node):
     await node.request("update", "sys/mounts/consul", type="consul")
     await node.core.components.hold.start({}, node.core.now())
     held = await save_snapshot(node)

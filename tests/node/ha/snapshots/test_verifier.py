@@ -110,7 +110,7 @@ async def test_verify_endpoint_requires_a_policy_and_a_body(node, processes):
     assert not processes
 
 
-async def test_every_automatic_snapshot_gets_a_result_and_a_metric(node, monkeypatch):
+async def test_automated_snapshot_verification_is_reported_in_the_status_and_metrics(node, monkeypatch):
     auto = node.cluster.auto_snapshots
 
     async def read_status():

@@ -111,7 +111,7 @@ async def test_requests_received_byte_by_byte_are_parsed():
         assert [(await client.reply()).data["operation"] for _ in range(2)] == ["update", "read"]
 
 
-async def test_head_has_no_body_and_keeps_the_connection():
+async def test_head_response_has_no_body_and_the_connection_stays_open():
     async with edge() as node:
         client = await node.connect()
         response = await client.request(message("HEAD", "/v1/sys/health"), is_head=True)

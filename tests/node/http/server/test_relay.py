@@ -35,7 +35,7 @@ async def sockets():
         yield client, connection, relay_socket, upstream_socket
 
 
-async def test_client_that_does_not_read_or_close_gets_a_deadline(sockets):
+async def test_relay_sets_a_deadline_for_a_client_that_does_not_read_or_close(sockets):
     """The other process may time the client out, but the relay would not notice that."""
     loop = asyncio.get_running_loop()
     client, connection, relay_socket, upstream_socket = sockets

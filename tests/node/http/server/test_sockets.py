@@ -46,7 +46,7 @@ async def test_socket_of_a_running_server_is_not_replaced(tmp_path):
         assert await (await node.connect()).is_alive()
 
 
-async def test_socket_file_of_a_successor_is_not_removed(tmp_path):
+async def test_close_does_not_remove_a_socket_file_that_another_server_has_rebound(tmp_path):
     path = tmp_path / "s"
     async with edge(path=path):
         path.rename(tmp_path / "old")

@@ -195,7 +195,7 @@ async def test_tls_shutdown_timeout_equals_the_write_timeout(tls):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("dispatch", [None, lambda _client, _peer: False])
-async def test_clients_without_a_handshake_use_bounded_descriptors_and_block_no_one(ca, tls, dispatch):
+async def test_stalled_tls_handshakes_use_bounded_descriptors_and_do_not_block_other_clients(ca, tls, dispatch):
     listener = build_listener(port=0, tls=tls, connections_max=8, timeouts=Timeouts(tls_handshake=1000))
     await listener.start(dispatch)
     node = Edge(listener.responder.core, listener)

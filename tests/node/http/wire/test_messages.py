@@ -29,7 +29,7 @@ def read_all(messages, head_bytes_max=1000, body_bytes_max=1000):
 
 @pytest.mark.integration
 @given(st.lists(st.integers(0, len(STREAM)), max_size=8))
-def test_any_segmentation_gives_the_same_messages(cuts):
+def test_parsed_messages_do_not_depend_on_how_the_stream_is_split(cuts):
     messages, parsed, offset = MessageReader(), [], 0
     for cut in [*sorted(cuts), len(STREAM)]:
         messages.add(STREAM[offset:cut])

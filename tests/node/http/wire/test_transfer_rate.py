@@ -19,7 +19,7 @@ def test_minimum_average_rate_is_measured_from_the_start():
     assert rate.deadline(1150.0) < 1161.0
 
 
-def test_paused_time_does_not_count():
+def test_paused_time_does_not_count_toward_the_transfer_deadline():
     rate = TransferRate(100.0, 30.0)
     rate.pause(110.0)
     rate.pause(120.0)

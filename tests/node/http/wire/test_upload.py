@@ -82,7 +82,7 @@ async def test_upload_received_byte_by_byte_is_streamed():
         assert (await client.reply()).data["size"] == 3
 
 
-async def test_other_paths_keep_the_request_size_limit():
+async def test_request_size_limit_still_applies_to_requests_other_than_snapshot_uploads():
     reader = UploadReader()
     async with edge(reader.core, request_bytes_max=1000) as node:
         for path in (

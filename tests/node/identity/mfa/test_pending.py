@@ -24,7 +24,7 @@ RECORDED = bytes.fromhex(
 CONTEXT = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "changes": {"config": 7}}
 
 
-async def test_pending_login_can_be_taken_only_once(mfa):
+async def test_pending_login_can_be_consumed_only_once(mfa):
     logins = PendingLogins(mfa)
     login = Login(
         records=("config",),

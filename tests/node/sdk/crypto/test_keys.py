@@ -58,7 +58,7 @@ def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
     assert "DSA private keys" in str(raised.value.__context__)
 
 
-def test_composite_factors_fail_the_signature_and_not_a_primality_test():
+def test_rsa_key_with_composite_factors_loads_but_fails_validation():
     key = load_private_key(keys.composite_key())
     with pytest.raises(ValueError, match="are inconsistent"):
         validate_private_key(key)

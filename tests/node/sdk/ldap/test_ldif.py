@@ -71,7 +71,7 @@ def test_all_record_types_are_parsed(text):
         ("dn: a\ncn: a\n-\nsn: b", 'line 3: "-"'),
     ],
 )
-def test_an_error_names_the_line_and_no_value(text, message):
+def test_ldif_error_includes_the_line_number_and_omits_the_value(text, message):
     with pytest.raises(LDIFInvalid, match=message) as error:
         parse_ldif(text)
     assert "s3cret" not in str(error.value)

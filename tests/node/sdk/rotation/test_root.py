@@ -80,7 +80,7 @@ async def test_each_old_key_is_deleted_after_its_own_overlap_period(rotation):
     assert not rotation.view.list_page("")
 
 
-async def test_a_key_whose_response_was_lost_is_deleted(rotation):
+async def test_new_key_is_deleted_if_the_response_to_its_creation_was_lost(rotation):
     rotation.loses_response = True
     with pytest.raises(SystemUnreachable):
         await rotation.rotate()

@@ -25,6 +25,6 @@ def test_redirect_uri_must_match_except_for_a_loopback_port(registered, requeste
     assert matches_redirect_uri(registered, requested) is is_same
 
 
-def test_a_backslash_cannot_hide_another_host():
+def test_redirect_uri_with_a_backslash_in_its_host_does_not_match():
     assert not matches_redirect_uri("http://[::1]/callback", "http://example.com\\[::1]/callback")
     assert not matches_redirect_uri("http://[::1]/callback", "http://[::1]\\example.com/callback")

@@ -61,7 +61,7 @@ async def test_outage_and_recovery_are_each_logged_once():
 @pytest.mark.parametrize(
     "error", [SealRefused("permission denied"), TransitRequestRejected("400: lease is not renewable")]
 )
-async def test_rejection_stops_the_renewer(error):
+async def test_rejected_token_renewal_is_logged_and_not_retried(error):
     assert (await run_renewer(error))[1] == [("warning", "seal token renewal rejected; not retrying")]
     assert (await run_renewer(RENEWED, error))[1] == [("error", "seal token can no longer be renewed")]
 

@@ -63,7 +63,7 @@ async def test_denied_entries_are_skipped_and_counted(node, rule, namespace, is_
 
 
 @pytest.mark.parametrize("namespace", ["", "a/"])
-async def test_a_denied_name_is_not_shown_in_a_mount_lookup_or_in_the_error_of_a_tool(node, tmp_path, namespace):
+async def test_audit_find_hides_a_denied_name_in_mount_lookups_and_sys_move_errors(node, tmp_path, namespace):
     for name in ("board/pay", "db"):
         await node.request("read", f"{namespace}sys/internal/ui/mounts/secret/{name}")
     await node.expect_error("update", f"{namespace}sys/move", to="secret/board/pay", **{"from": "secret/db"})
@@ -154,7 +154,7 @@ async def test_entries_from_an_older_node_without_namespace_support_are_not_used
         ("sys/move", {"from": "secret/db", "to": "secret/other", "dry_run": True}),
     ],
 )
-async def test_a_null_field_of_a_tool_counts_as_omitted(node, path, body):
+async def test_null_field_in_a_request_to_a_sys_tool_endpoint_counts_as_omitted(node, path, body):
     declaration, _ = node.core.components.router.find(path).match(path.removeprefix("sys/"), Operation.UPDATE)
     expected = (await node.request("update", path, "root", body)).data
     assert (await node.request("update", path, "root", dict.fromkeys(declaration.fields) | body)).data == expected

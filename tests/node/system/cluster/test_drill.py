@@ -168,7 +168,7 @@ def test_two_drills_of_each_kind_lose_no_acknowledged_write(stage: Stage):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("words", [["step-down"], ["silence", "-seconds=6"]], ids=["step-down", "silence"])
-def test_a_drill_ends_and_removes_its_mount_after_the_cli_is_killed(stage: Stage, words: list[str]):
+def test_drill_completes_and_its_mount_expires_after_the_cli_is_killed(stage: Stage, words: list[str]):
     leader = stage.cluster.leader()
     with stage.start_cli(stage.address(leader), *words, "-yes") as process:
         stage.cluster.wait(stage.has_mount, "the drill has started")

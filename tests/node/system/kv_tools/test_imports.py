@@ -52,7 +52,7 @@ async def test_replacing_a_history_keeps_retained_versions_and_erases_dropped_on
     assert len(node.core.components.router.find("secret/").engine.view.walk(VERSIONS)) == 1
 
 
-async def test_any_change_since_the_metadata_was_read_rejects_the_write(node):
+async def test_history_import_fails_check_and_set_if_the_secret_changed_since_it_was_read(node):
     await node.request("update", PATH, history=HISTORY)
     stale = await read_digest(node)
     await node.request("delete", "secret/data/app")
@@ -94,7 +94,7 @@ async def test_an_invalid_history_is_rejected_without_its_data_in_the_error(node
         (f"sys/import/group/{FIRST}", {"name": "a"}, "identity/group-alias"),
     ],
 )
-async def test_a_write_needs_sudo_and_the_capabilities_of_the_ordinary_write(node, path, fields, ordinary):
+async def test_import_needs_sudo_and_the_capabilities_of_the_equivalent_write(node, path, fields, ordinary):
     await node.policy("sudo", SUDO)
     await node.policy("all", f'path "*" {ALL}')
     await node.policy("plain", 'path "sys/import*" { capabilities = ["update"] }')
@@ -134,7 +134,7 @@ async def test_import_rejects_accessors_and_ids_that_are_in_use(node):
 @pytest.mark.parametrize(
     "fields", [{}, {"name": "a", "policies": ["root"]}, {"name": "a", "aliases": [{}]}, {"name": "a", "aliases": "x"}]
 )
-async def test_an_invalid_identity_is_rejected(node, kind, fields):
+async def test_import_of_an_invalid_identity_record_is_rejected(node, kind, fields):
     assert isinstance(await node.expect_error("update", f"sys/import/{kind}/{FIRST}", **fields), BadRequest)
 
 
@@ -142,7 +142,7 @@ def build_key(key_type="aes256-gcm96", key=AES_KEY, **settings):
     return {"type": key_type, "versions": [{"created": 1, "key": key, "hmac_key": AES_KEY}], **settings}
 
 
-async def test_a_transit_key_needs_the_restore_capability_and_replaces_another_only_with_force(node):
+async def test_transit_key_import_needs_the_restore_capability_and_overwrites_only_with_force(node):
     await node.request("update", "sys/mounts/transit", type="transit")
     await node.policy("sudo", SUDO)
     path, key = "sys/import/transit-key/transit/k", build_key(min_decryption_version=3)
@@ -176,7 +176,7 @@ async def test_an_invalid_transit_key_is_rejected_without_its_material_in_the_er
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
-async def test_a_namespace_cannot_take_an_id_of_its_parent(node, kind):
+async def test_import_rejects_an_identity_id_that_the_parent_namespace_uses(node, kind):
     await node.request("update", "sys/namespaces/a")
     await node.request("update", f"sys/import/{kind}/{FIRST}", name="outer")
     assert "parent namespace" in str(await node.expect_error("update", f"a/sys/import/{kind}/{FIRST}", name="inner"))

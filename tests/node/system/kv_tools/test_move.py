@@ -196,14 +196,14 @@ async def test_target_metadata_path_is_required_only_for_a_secret_with_its_own_m
     assert "secret/metadata/shop/db" in await reject(node, PermissionDenied, "secret/team/db", token=token, copy=True)
 
 
-async def test_a_copy_needs_no_delete_and_a_single_secret_needs_no_list(node, team):
+async def test_copy_of_a_single_secret_needs_neither_the_delete_nor_the_list_capability(node, team):
     token = await create_token(node, MOVER | {"secret/metadata/team/*": "read"})
     await move(node, "secret/team/db", token=token, copy=True)
     assert await get(node, "secret/shop/db") == 12
 
 
 @pytest.mark.parametrize("rules", [{"secret/metadata/team/sub/*": "delete"}, {"secret/data/team/sub/api": "deny"}])
-async def test_a_hidden_secret_stops_the_move_without_being_named(node, team, rules):
+async def test_move_of_a_folder_with_a_hidden_secret_is_denied_without_revealing_its_name(node, team, rules):
     message = await reject(node, PermissionDenied, token=await create_token(node, MOVER | rules))
     assert message == "permission denied: the token may not list or read every secret below secret/team/"
 
@@ -273,7 +273,7 @@ async def test_move_changes_nothing_if_auditing_one_of_its_secrets_fails(node, t
 
 @pytest.mark.parametrize("delay", range(8))
 @pytest.mark.parametrize("path", ["secret/team/db", "secret/team/new", "other/db"])
-async def test_no_concurrent_write_is_lost(node, team, path, delay):
+async def test_write_concurrent_with_a_move_is_not_lost(node, team, path, delay):
     async def write():
         for _ in range(delay):
             await asyncio.sleep(0)

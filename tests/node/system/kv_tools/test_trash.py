@@ -74,7 +74,7 @@ async def test_after_the_trash_retention_period_no_record_of_a_mount_remains(nod
     assert find_records(node, mount) == []
 
 
-async def test_a_mount_can_be_erased_early(node):
+async def test_trashed_mount_can_be_erased_before_its_retention_period_expires(node):
     mount = await disable(node)
     await node.request("delete", f"{TRASH}/secret")
     assert find_records(node, mount) == []

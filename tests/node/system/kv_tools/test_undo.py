@@ -116,7 +116,7 @@ async def test_undo_by_delete_or_undelete_needs_read_on_metadata_but_not_on_data
     )
 
 
-async def test_folder_that_the_caller_cannot_discover_by_listing_is_not_named(node, mistake):
+async def test_undo_plan_does_not_reveal_a_folder_that_the_caller_cannot_discover_by_listing(node, mistake):
     await put(node, "secret/team/hr/layoffs/public/db", 1)
     rules = OPERATOR | {"secret/metadata/team/*": "read", "secret/metadata/team/": "list"}
     token = await create_token(node, rules | {"secret/metadata/team/hr/+/public/*": "list"})
@@ -257,7 +257,7 @@ async def test_undo_beyond_the_transaction_limit_needs_the_partial_option(node, 
 
 
 @pytest.mark.parametrize(("saved_entries", "scan_count"), [(1, 1), (0, 2)])
-async def test_a_partial_undo_with_its_cursor_takes_linear_work(node, monkeypatch, saved_entries, scan_count):
+async def test_partial_undo_resumed_with_its_cursor_has_linear_total_cost(node, monkeypatch, saved_entries, scan_count):
     monkeypatch.setattr(scans, "SAVED_ENTRIES_MAX", saved_entries)
     await put(node, "secret/team/05-removed", "restored")
     before = mark(node)
@@ -289,7 +289,7 @@ async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_secret(node,
 
 
 @pytest.mark.parametrize("to", ["", "yesterday", "2023-01-01T00:00:00", "2999-01-01T00:00:00Z", "0001-01-01T00:00:00Z"])
-async def test_the_time_must_be_a_past_rfc_3339_time(node, mistake, to):
+async def test_undo_target_must_be_an_rfc_3339_timestamp_in_the_past(node, mistake, to):
     assert (await reject(node, BadRequest, to)).startswith("to must be")
 
 

@@ -91,7 +91,7 @@ async def test_secret_is_restored_into_a_new_mount_at_the_same_path(node):
     }
 
 
-async def test_an_unusable_request_names_its_cause_and_changes_nothing(node, monkeypatch):
+async def test_invalid_undo_from_a_snapshot_is_rejected_with_the_cause_and_changes_nothing(node, monkeypatch):
     archive = await save_snapshot(node)
     await make_mistakes(node)
     await node.request("update", "sys/mounts/newer", type="kv-v2")

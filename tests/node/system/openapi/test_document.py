@@ -140,7 +140,7 @@ async def test_every_default_has_the_type_of_its_schema():
     assert not [name for name, schema in typed if type(schema["default"]) not in types[schema["type"]]]
 
 
-def test_a_read_that_takes_the_fields_of_the_update_declares_them_as_query_parameters(documents):
+def test_read_that_shares_the_fields_of_an_update_declares_them_as_query_parameters(documents):
     authorize = index_operations(documents[0])["get", "/identity/oidc/provider/{name}/authorize"]
     assert {"client_id", "redirect_uri", "state"} < {parameter["name"] for parameter in authorize["parameters"]}
 

@@ -22,7 +22,7 @@ async def read_document(node, token="root", **query):
 
 
 @pytest.mark.integration
-async def test_a_document_can_describe_one_visible_mount():
+async def test_mount_parameter_limits_the_openapi_document_to_one_mount_visible_to_the_caller():
     async with running_node() as node:
         await node.request("update", "sys/mounts/team/transit", type="transit")
         paths = (await read_document(node, mount="team/transit"))["paths"]

@@ -100,5 +100,5 @@ async def test_policy_write_warns_until_the_approver_group_exists(node):
     assert await node.request("update", "sys/policies/acl/approved", policy=APPROVED) is None
 
 
-def test_formatting_keeps_the_conditions():
+def test_policy_formatting_preserves_control_groups_and_mfa_methods():
     assert parse_policy("p", format_hcl(APPROVED + MFA)).rules == parse_policy("p", APPROVED + MFA).rules

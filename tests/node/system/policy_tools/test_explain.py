@@ -35,7 +35,7 @@ async def test_response_does_not_reveal_a_hidden_mount(node, app):
     assert [await explain(node, app, "write", path) for path in paths] == before
 
 
-async def test_write_explains_both_create_and_update(node, app):
+async def test_explain_of_a_write_evaluates_both_create_and_update(node, app):
     result = await explain(node, app, "write", "secret/data/team/db")
     assert (result["allowed"], result["operations"]) == (False, {"create": False, "update": True})
     assert result["missing_capabilities"] == ["create"]

@@ -12,7 +12,7 @@ from strongroom_node.seals.registry import create_seal
 @pytest.mark.parametrize(
     ("operation", "path"), [("read", "init"), ("update", "init"), ("delete", "init"), ("update", "update")]
 )
-async def test_every_step_needs_sudo(operation, path):
+async def test_every_seal_change_endpoint_needs_sudo(operation, path):
     async with running_node() as node:
         await node.policy("no-sudo", 'path "sys/*" { capabilities = ["create", "read", "update", "delete"] }')
         for token in ("", await node.token("no-sudo")):
@@ -20,7 +20,7 @@ async def test_every_step_needs_sudo(operation, path):
             assert isinstance(error, PermissionDenied)
 
 
-async def test_the_new_seal_comes_only_from_the_configuration():
+async def test_seal_change_uses_the_staged_seal_and_not_one_from_the_request():
     async with running_node() as node:
         error = await node.expect_error("update", "sys/seal-change/init", type="static", **STATIC)
         assert "no new seal is staged" in str(error)

@@ -57,7 +57,7 @@ async def test_leases_are_counted_by_role_in_total_and_for_the_last_hour(node):
 
 
 @pytest.mark.integration
-async def test_users_are_named_by_their_login(node):
+async def test_lease_owner_of_a_userpass_token_is_its_auth_mount_and_username(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.request("update", "auth/up/users/ann", password="pw")
     await node.request("update", "auth/up/login/ann", "", password="pw")
@@ -69,7 +69,7 @@ async def test_secrets_of_batch_tokens_belong_to_their_role(node):
     assert (await list_owners(node))["auth/ci/approle/ role web"]["secrets"] == 1
 
 
-async def test_token_metadata_cannot_claim_a_role(node):
+async def test_role_name_in_token_metadata_does_not_change_the_lease_owner(node):
     await node.token("app", meta={"role_name": "web"}, display_name="mine")
     assert list(await list_owners(node)) == ["auth/token/ token-mine [app]"]
 

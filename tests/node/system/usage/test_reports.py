@@ -165,7 +165,7 @@ async def test_usage_history_starts_only_when_every_node_tracks_usage(node, monk
     assert (await report(node, "stale")).data["counting_began"]
 
 
-async def test_erasing_deletes_all_data_and_restarts_the_history(node):
+async def test_deleting_the_usage_counters_removes_all_data_and_restarts_the_history(node):
     await write_secrets(node, "db")
     await node.request("read", "secret/data/db")
     await pass_time(node, 2 * DAY)
@@ -192,7 +192,7 @@ async def test_reports_need_sudo_and_usage_tracking(name):
         ("update", "sys/import/transit-key"),
     ],
 )
-async def test_a_system_path_that_contains_another_path_does_not_reveal_it(node, operation, prefix):
+async def test_denials_report_masks_a_secret_path_embedded_in_a_sys_path(node, operation, prefix):
     await node.policy("nothing", rule("x", "read"))
     assert not await send(node, operation, f"{prefix}/secret/hr/marked", await node.token("nothing"))
     operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))

@@ -54,7 +54,7 @@ async def test_missing_permission_error_includes_the_azure_error_code(azure):
         await find_groups(connect(application.client_id, application.client_secret))
 
 
-async def test_a_national_cloud_has_its_own_hosts(azure):
+async def test_national_cloud_environment_selects_its_own_login_and_key_vault_hosts(azure):
     application, vault = azure.add_application(), azure.key_vaults.add_vault("gov", "vault.usgovcloudapi.net")
     client = connect(application.client_id, application.client_secret, environment="AZUREUSGOVERNMENTCLOUD")
     with pytest.raises(CloudError, match="ForbiddenByPolicy"):

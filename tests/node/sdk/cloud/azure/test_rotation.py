@@ -153,7 +153,7 @@ async def test_disabling_the_mount_during_an_outage_logs_the_replaced_secret(mou
     ],
     ids=["default-ttl", "equal", "yearly", "weekend"],
 )
-async def test_a_secret_may_not_expire_before_its_rotation(mount, fields):
+async def test_root_password_ttl_must_be_longer_than_the_automated_rotation_interval(mount, fields):
     with pytest.raises(BadRequest, match="root_password_ttl must be longer"):
         await mount.write(**fields)
     await mount.write(**fields, disable_automated_rotation=True)

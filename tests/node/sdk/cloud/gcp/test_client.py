@@ -70,7 +70,7 @@ async def test_permission_credential_and_throttling_errors_are_distinguished(gcp
         await read_account(client)
 
 
-async def test_the_node_uses_the_identity_of_its_instance(gcp, key, client):
+async def test_client_without_credentials_uses_the_service_account_of_the_instance(gcp, key, client):
     client.credentials = None
     with pytest.raises((SystemRejected, SystemUnreachable), match="cannot obtain GCP credentials"):
         await read_account(client)
@@ -106,7 +106,7 @@ def test_a_key_file_may_have_a_byte_order_mark_and_windows_line_breaks(key):
     assert "PRIVATE" not in repr(parsed)
 
 
-def test_an_invalid_key_file_is_rejected_by_cause(key):
+def test_invalid_key_file_is_rejected_with_the_cause_and_without_its_content(key):
     changes = {
         "type must be": {"type": "external_account"},
         "token_uri must be": {"token_uri": "https://tokens.invalid/token"},
@@ -132,7 +132,7 @@ def test_a_key_is_validated_without_the_primality_tests_that_hold_the_gil(key, m
     assert options == [{"unsafe_skip_rsa_key_validation": True}] * 2
 
 
-def test_a_name_stays_one_path_segment():
+def test_resource_name_is_escaped_as_one_url_path_segment():
     assert build_api_url(IAM, "a/b?c#d:e", "x@y") == f"{IAM}/a%2Fb%3Fc%23d%3Ae/x@y"
     with pytest.raises(BadRequest):
         build_api_url(IAM, "..")

@@ -100,7 +100,7 @@ async def test_key_is_rotated_periodically_until_automated_rotation_is_disabled(
     assert list(account.keys) == [await read_key_id(node)] == [second] != [first]
 
 
-async def test_a_rotation_that_missed_its_window_waits_for_the_next(node):
+async def test_rotation_that_missed_its_window_is_postponed_to_the_next_window(node):
     first = await read_key_id(node)
     await node.request("update", CONFIG, rotation_schedule="0 0 * * *", rotation_window="1h")
     midnight = node.time - node.time % 86400 + 86400

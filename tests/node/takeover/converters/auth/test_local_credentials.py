@@ -40,7 +40,7 @@ def put_secret_id(mount, role_name, secret_id, *, has_accessor=True, **fields):
         mount.put("accessor/" + hashlib.sha256(f"salt{secret_id}".encode()).hexdigest(), {"secret_id_hmac": digest})
 
 
-async def test_secret_ids_of_an_old_role_work_unless_they_are_no_longer_valid(tmp_path):
+async def test_secret_ids_of_a_legacy_approle_role_work_until_they_expire_or_are_used_up(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("auth/apps/", "approle")
     mount.put("salt", b"salt")

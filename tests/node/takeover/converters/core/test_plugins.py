@@ -54,7 +54,7 @@ async def test_external_plugin_mounts_keep_their_records_and_the_plugin_is_allow
         assert components.plugins.external.get("secret", "shop").allowed_namespaces == ("team",)
 
 
-async def test_plugin_that_cannot_run_here_is_omitted_with_its_mounts(tmp_path):
+async def test_plugin_in_a_container_or_outside_the_plugin_directory_is_omitted_with_its_mounts(tmp_path):
     storage = SourceStorage()
     register(storage, "shop", "v1.0.0")
     register(storage, "shop", "v2.0.0", oci_image="shop", runtime="gvisor")

@@ -9,7 +9,7 @@ from strongroom_node.takeover.errors import TakeoverFailed
 pytestmark = pytest.mark.integration
 
 
-def test_audit_device_that_the_configuration_does_not_allow_needs_consent(tmp_path):
+def test_audit_device_that_the_configuration_does_not_allow_is_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     options = {
         "allowed": {"file_path": f"{tmp_path}/logs/audit.log"},

@@ -159,7 +159,7 @@ async def test_revoked_issuer_stays_on_the_crl_if_it_is_omitted_or_shares_its_se
     assert list(list_reasons(node.report)) == ["pki/issuer/omitted"]
 
 
-async def test_issuer_keeps_its_usage_and_gets_no_key_of_another_ca(tmp_path):
+async def test_issuer_keeps_its_usage_and_is_not_linked_to_a_mismatched_key(tmp_path):
     storage, root = SourceStorage(), CA("root")
     mount = mount_pki(storage, root)
     root.put(mount, "root", usage=4)
@@ -182,7 +182,7 @@ def test_invalid_names_incomplete_acme_records_and_surplus_issuers_are_omitted(t
     assert list_reasons(plan(storage, tmp_path)).keys() == {f"pki/{path}" for path in omitted}
 
 
-async def test_unsupported_items_are_omitted_and_nothing_replaces_them(tmp_path):
+async def test_unsupported_pki_items_are_reported_as_omitted_and_are_not_replaced(tmp_path):
     storage, root = SourceStorage(), CA("root")
     mount = mount_pki(storage, root)
     root.put(mount, "root", disable_name_checks=True)

@@ -54,7 +54,7 @@ async def may_read_mounts(node, entity_id):
 
 @pytest.mark.parametrize("name", ["ann", ".abc", "/a/b", ""])
 @pytest.mark.parametrize("suffix", ["", ".abc"])
-def test_id_with_or_without_a_namespace_suffix_is_unpacked_from_any_name(suffix, name):
+def test_packed_id_and_name_round_trip_with_or_without_a_namespace_suffix(suffix, name):
     assert keys.is_id(make_id(1) + suffix)
     assert not any(keys.is_id(make_id(1) + ending) for ending in (".", ".a/b", ".a.b", "a", "." + "a" * 33))
     assert keys.unpack_pair(keys.pack_pair(make_id(1) + suffix, name)) == (make_id(1) + suffix, name)

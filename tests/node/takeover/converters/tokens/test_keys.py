@@ -17,7 +17,7 @@ pytestmark = pytest.mark.integration
 HOUR = 3600
 
 
-async def test_batch_token_is_rejected_unless_vault_could_have_issued_it_here(tmp_path):
+async def test_batch_token_is_rejected_unless_the_source_vault_could_have_issued_it(tmp_path):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")
     parent = put_token(storage)

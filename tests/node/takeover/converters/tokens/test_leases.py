@@ -58,7 +58,7 @@ async def test_lease_in_a_namespace_is_scheduled_and_revoked_with_an_ancestors_t
     assert list(list_reasons(node.report)) == ["tenant/sys/leases/lookup/db/"]
 
 
-def test_omitted_mount_has_one_entry_that_counts_its_leases_and_tokens(tmp_path):
+def test_omitted_mount_has_one_report_entry_that_counts_its_leases_and_tokens(tmp_path):
     storage = SourceStorage()
     storage.mount("alicloud/", "alicloud")
     storage.mount("auth/oci/", "oci")

@@ -75,7 +75,7 @@ async def test_token_with_an_unsupported_restriction_is_omitted_with_its_descend
     assert "hvs." not in str(node.report)
 
 
-async def test_children_follow_their_parents_in_any_key_order_and_across_namespaces(tmp_path):
+async def test_token_hierarchy_is_preserved_in_any_storage_key_order_and_across_namespaces(tmp_path):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")
     chain = [put_token(storage, salted_id="h9")]
