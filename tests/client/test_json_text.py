@@ -25,7 +25,7 @@ def test_json_output_equals_that_of_the_standard_library(value: object) -> None:
 def test_numbers_keep_their_original_text() -> None:
     text = '{"a":1.10,"b":[1E5,1e400,-0.0],"c":123456789012345678901234567890,"d":0.12345678901234567890}'
     assert write_json(read_json(text)) == text
-    with pytest.raises(ValueError, match="NaN is no number in JSON"):
+    with pytest.raises(ValueError, match="NaN is not a valid JSON number"):
         read_json("[NaN]")
 
 

@@ -238,7 +238,7 @@ def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeC
         return names
     if len(retired_suites) == len(names):
         raise HCLError(position, f"tls_cipher_suites: none of these is offered any more: {', '.join(retired_suites)}")
-    report.warn(f"tls_cipher_suites: no longer offered, the others are: {', '.join(retired_suites)}", position)
+    report.warn(f"tls_cipher_suites: these suites are no longer offered: {', '.join(retired_suites)}", position)
     return tuple(name for name in names if name not in RETIRED_SUITES)
 
 

@@ -61,7 +61,7 @@ def test_flipped_bit_is_detected(offset: int, mask: int) -> None:
 def test_header_is_covered_by_the_hash() -> None:
     data = bytearray(b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3)))
     data[19] ^= 1
-    with pytest.raises(SnapshotInvalid, match="hash"):
+    with pytest.raises(SnapshotInvalid, match="checksum"):
         parse(bytes(data), 100)
 
 
@@ -74,7 +74,7 @@ def test_data_with_a_wrong_header_is_rejected(data: bytes) -> None:
 def test_truncated_stream_is_incomplete_and_trailing_data_is_rejected() -> None:
     data = b"".join(stream_snapshot(iter(RECORDS[:60]), 7, 3))
     assert not any(parse(data[:end], 50)[0].is_complete for end in range(0, len(data), 37))
-    with pytest.raises(SnapshotInvalid, match="follows"):
+    with pytest.raises(SnapshotInvalid, match="data after the end"):
         parse(data + b"x", 1_000_000)
 
 

@@ -37,7 +37,7 @@ def test_values_are_read_from_files_and_stdin(tmp_path: Path) -> None:
         ("-", b"[1]", "the JSON is not an object"),
         ("-", b'{"a": 1,\n "b": 2,}', "line 2, column "),  # Python 3.13 changed the column and the wording
         ("-", b'{"a": 1,\n "b": 2, c}', "line 2, column 10: Expecting property name enclosed in double quotes"),
-        ("-", b'{"a": NaN}', "NaN is no number in JSON"),
+        ("-", b'{"a": NaN}', "NaN is not a valid JSON number"),
         ("a=@/nonexistent", b"", "error reading file: open /nonexistent: no such file or directory"),
     ],
 )

@@ -136,7 +136,7 @@ async def test_a_restricted_policy_is_imported_and_only_its_mfa_methods_are_list
     assert bool(re.search(listing, text)) == has_methods
 
 
-async def test_null_mfa_methods_is_not_reported_as_a_restriction(strongroom, source):
+async def test_import_reports_no_restriction_for_null_mfa_methods(strongroom, source):
     script_policy(source, '{"path": {"a": {"capabilities": ["read"], "mfa_methods": null}}}')
     assert "mfa_methods" not in (await strongroom())[1]
 

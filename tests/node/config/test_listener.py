@@ -54,7 +54,7 @@ def test_obsolete_cipher_suites_are_dropped_with_a_notice(obsolete):
     )
     assert decode_listener(block, collector).tls_cipher_suites == (GOOD,)
     (notice,) = collector.notices
-    assert str(notice) == f"tls_cipher_suites: no longer offered, the others are: {obsolete} at f:3:22"
+    assert str(notice) == f"tls_cipher_suites: these suites are no longer offered: {obsolete} at f:3:22"
     with pytest.raises(HCLError, match=f"none of these is offered any more: {obsolete}"):
         parse_listener(f'tls_disable = 1 tls_cipher_suites = ["{obsolete}"]')
 

@@ -177,6 +177,7 @@ async def test_pull_that_waits_while_the_primary_is_sealed_is_not_reported_as_re
     async def seal(*_arguments):
         await east.core.replication.close()
 
+    await peer.send(Announce())  # obtains a ticket
     monkeypatch.setattr(east.store.history, "wait_for_entry", seal)
     with pytest.raises(Sealed):
         await peer.send(Pull(east.core.replication.context.build_end_position(), b"", may_wait=True))
