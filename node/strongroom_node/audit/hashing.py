@@ -6,6 +6,7 @@ the log alone reveals no values.
 
 import hashlib
 import re
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -22,7 +23,6 @@ _SCALAR_TYPES: Final = _UNHASHED_TYPES | {str}
 _LIST_TYPES: Final = frozenset({list, tuple})
 _RAW: Final = msgspec.Raw
 _decode: Final = msgspec.json.Decoder().decode
-_encode_msgpack: Final = msgspec.msgpack.Encoder().encode
 WHOLE_OBJECT_KEY: Final = "hmac_of_all"
 """The key of the single HMAC that replaces an object with more than `VALUES_MAX` values."""
 
@@ -65,7 +65,10 @@ class Hasher:
 
     def hash_data(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
         """Hash like `hash_tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
-        if not _is_small(value) and _count_values(value) > VALUES_MAX:
+        if type(value) is dict and len(value) <= VALUES_MAX and _SCALAR_TYPES.issuperset(map(type, value.values())):
+            return self.hash_tree(value, unhashed_keys)  # a flat object, as in most requests, needs no counting
+        # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
+        if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
             return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
         return self.hash_tree(value, unhashed_keys)
 
@@ -73,7 +76,7 @@ class Hasher:
         """Replace every string with its HMAC, except keys, timestamps and strings under a key in `unhashed_keys`."""
         kind = type(value)
         if kind is _RAW:
-            value = _decode_raw(value)
+            value = _decode(value)
             kind = type(value)
         if kind is dict:
             hash_text = self.hash_text
@@ -101,42 +104,26 @@ class Hasher:
         return value_text if is_timestamp(value_text) else self.hash_text(value_text)
 
 
-def _decode_raw(raw: msgspec.Raw) -> Any:
-    """Decode raw JSON. A string without escapes, such as a ciphertext, only loses its quotes, which is faster."""
-    text = str(raw, "utf-8")
-    if text[:1] == '"' == text[-1] and "\\" not in text:
-        return text[1:-1]
-    return _decode(raw)
-
-
-def _is_small(value: Any) -> bool:
-    """Return whether an object is too small to exceed `VALUES_MAX`, which is much faster than counting its values.
-
-    Every value takes at least one byte of msgpack, and raw JSON is copied as it is.
-    """
-    try:
-        return len(_encode_msgpack(value)) <= VALUES_MAX
-    except (msgspec.EncodeError, TypeError, ValueError, OverflowError, RecursionError):
-        return False  # msgpack lacks some values, such as integers of more than 64 bits
-
-
-def _count_values(value: Any) -> int:
-    """Count the values in an object, stopping soon after `VALUES_MAX`. In raw JSON, every comma counts as a value."""
-    queue = [value]
-    total = 0
+def _count_values(value: Any, count_raw: Callable[[msgspec.Raw], int]) -> int:
+    """Count the values in an object, stopping soon after `VALUES_MAX`. `count_raw` counts the values in raw JSON."""
+    queue, count = [value], 0
     for item in queue:  # the list grows during iteration
         kind = type(item)
         if kind in _SCALAR_TYPES:
             continue
         if kind is dict:
-            total += len(item)
-            queue += item.values() if total <= VALUES_MAX else ()
+            count += len(item)
+            queue += item.values() if count <= VALUES_MAX else ()
         elif kind is _RAW:
-            total += count(bytes(item), b",", VALUES_MAX + 1)
+            count += count_raw(item)
         elif kind in _LIST_TYPES:
-            total += len(item)
-            queue += item if total <= VALUES_MAX else ()
-    return total
+            count += len(item)
+            queue += item if count <= VALUES_MAX else ()
+    return count
+
+
+def _count_commas(raw: msgspec.Raw) -> int:
+    return count(bytes(raw), b",", VALUES_MAX + 1)
 
 
 def is_timestamp(value: str) -> bool:
