@@ -77,22 +77,31 @@ def has_cheap_public_key(der: bytes) -> bool:
 
 
 def request_client_certificate(context: ssl.SSLContext) -> bool:
-    """Request an optional client certificate and accept any with a common key. Return False if this Python cannot.
-
-    Session resumption is disabled, because a resumed session retains the client's certificate but not its CA chain. The
-    cost is small: with an EC key, a handshake takes 0.5 ms without tickets, 0.7 ms with them and 0.6 ms when resumed.
-    """
+    """Request an optional client certificate and accept any with a common key. Return False if this Python cannot."""
     if _library is None:
         return False
-    # The first field of CPython's object is the OpenSSL context (PySSLContext in Modules/_ssl.c, in every version).
-    pointer = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
+    pointer = _get_openssl_context(context)
     _library.SSL_CTX_set_cert_verify_callback(pointer, _verify_callback, None)
     _library.SSL_CTX_ctrl(pointer, _SET_CERTIFICATES_BYTES_MAX, CHAIN_BYTES_MAX, None)
-    _library.SSL_CTX_ctrl(pointer, _SET_SESSION_CACHE_MODE, 0, None)
-    context.options |= ssl.OP_NO_TICKET
-    context.num_tickets = 0
     context.verify_mode = ssl.CERT_OPTIONAL
     return True
+
+
+def disable_resumption(context: ssl.SSLContext) -> None:
+    """Disable session resumption, for a listener that requests or requires client certificates.
+
+    A resumed session retains the client's certificate but not its chain, and is not verified against a reloaded CA. The
+    cost is small: with an EC key, a handshake takes 0.5 ms without tickets, 0.7 ms with them and 0.6 ms when resumed.
+    """
+    context.options |= ssl.OP_NO_TICKET
+    context.num_tickets = 0
+    if _library is not None:
+        _library.SSL_CTX_ctrl(_get_openssl_context(context), _SET_SESSION_CACHE_MODE, 0, None)
+
+
+def _get_openssl_context(context: ssl.SSLContext) -> ctypes.c_void_p:
+    """Return the first field of CPython's object (PySSLContext in Modules/_ssl.c, in every version)."""
+    return ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
 
 
 def get_peer_certificates(session: Any) -> tuple[bytes, ...]:

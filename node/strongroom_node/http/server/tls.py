@@ -8,7 +8,7 @@ from cryptography import x509
 
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_node.config.cipher_suites import SUPPORTED_SUITES, TLS_13_SUITES
-from strongroom_node.http.server.client_certificates import request_client_certificate
+from strongroom_node.http.server.client_certificates import disable_resumption, request_client_certificate
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 
@@ -93,6 +93,8 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
         and settings.client_ca is not None
     ):
         context.verify_mode = ssl.CERT_OPTIONAL
+    if context.verify_mode != ssl.CERT_NONE:
+        disable_resumption(context)
 
 
 def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
@@ -128,4 +130,4 @@ def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
 
 
 def _describe_error(error: Exception) -> str:
-    return error.strerror or type(error).__name__ if isinstance(error, OSError) and error.strerror else str(error)
+    return error.strerror if isinstance(error, OSError) and error.strerror else str(error)

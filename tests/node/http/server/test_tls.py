@@ -1,5 +1,7 @@
 """Loading and reloading a listener's TLS certificates."""
 
+import asyncio
+import socket
 import ssl
 
 import pytest
@@ -97,6 +99,39 @@ async def test_reload_replaces_the_client_ca(tmp_path, ca):
             True,
             False,
         ]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+async def test_client_that_offers_a_session_is_served_until_its_ca_is_removed(tmp_path, ca, version):
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
+    ca.cert_pem.write_to_path(tmp_path / "clients.pem")
+    tls = build_settings(tmp_path, client_ca=tmp_path / "clients.pem", requires_client_certificate=True)
+    context = ssl.create_default_context()
+    context.maximum_version = version
+    ca.configure_trust(context)
+    ca.issue_cert("one.example").configure_cert(context)
+
+    def send_request(address, session=None):
+        with (
+            socket.create_connection(address) as connection,
+            context.wrap_socket(connection, server_hostname="localhost", session=session) as client,
+        ):
+            client.sendall(message("GET", "/v1/x"))
+            if not client.recv(65536):
+                raise ConnectionResetError
+            session = client.session
+            client.unwrap()  # OpenSSL removes a session from its cache after an unclean shutdown
+            return session
+
+    async with edge(tls=tls) as node:
+        address = ("127.0.0.1", node.listener.port)
+        session = await asyncio.to_thread(send_request, address)
+        session = await asyncio.to_thread(send_request, address, session)
+        trustme.CA().cert_pem.write_to_path(tmp_path / "clients.pem")
+        node.listener.reload_certificates()
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            await asyncio.to_thread(send_request, address, session)
 
 
 @pytest.mark.integration
