@@ -1,4 +1,4 @@
-"""Parse URL-encoded forms and query strings. Each value takes only a few calls, however many escapes it has."""
+"""Parse URL-encoded forms and query strings. Percent-decoding runs in C, with no Python loop per escape."""
 
 import re
 from binascii import a2b_qp
@@ -40,6 +40,6 @@ def _percent_decode(text: bytes, allows_invalid_escapes: bool) -> str:
     decoded = a2b_qp(text.replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
     if len(decoded) != len(text) - 2 * escapes or _SOFT_LINE_BREAK.search(text) is not None:
         if not allows_invalid_escapes:
-            raise ValueError("an escape is broken")
+            raise ValueError("invalid percent-encoding")
         decoded = unquote_to_bytes(text.replace(b"+", b" "))
     return decoded.decode()

@@ -254,7 +254,7 @@ def test_inspect_prints_the_metadata_and_rejects_a_corrupt_file(strongroom, tmp_
     assert rows["Created"] == "2026-01-02T03:04:05Z"
     assert "Servers         n0, n1" in outcome.out
     assert "logical" in outcome.out
-    assert "right, with a seal" in outcome.out
+    assert "valid, MAC present (not verified)" in outcome.out
     assert json.loads(strongroom(*SNAPSHOT, "inspect", "-format=json", str(path)).out)["index"] == 77
     path.write_bytes(ARCHIVE[:-1])
     outcome = strongroom(*SNAPSHOT, "inspect", str(path))
@@ -278,7 +278,7 @@ def test_inspect_reads_vaults_archives(strongroom, tmp_path: Path) -> None:
     assert outcome.code == 0
     assert "bolt-snapshot" in outcome.out
     assert "raft1" in outcome.out
-    assert "right, without a seal" in outcome.out
+    assert "valid, no MAC" in outcome.out
 
 
 # The archive reader

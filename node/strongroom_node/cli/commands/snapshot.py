@@ -159,7 +159,7 @@ def _inspect_snapshot(context: Context) -> int:
         "Cluster ID": meta.get("cluster_id"),
         "Seal": seal.get("type") if isinstance(seal, dict) else None,
         "Servers": ", ".join(_list_server_ids(meta)) or None,
-        "Sums": "right, with a seal" if archive.has_seal else "right, without a seal",
+        "Sums": "valid, MAC present (not verified)" if archive.has_seal else "valid, no MAC",
     }
     table_rows = [[name, format_go_value(value)] for name, value in rows.items() if value is not None]
     context.streams.print_line(format_table(["Key", "Value"], table_rows))

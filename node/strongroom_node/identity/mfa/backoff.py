@@ -22,4 +22,4 @@ def compute_remaining_backoff(attempts: MFAAttempts, allowed: int, first_delay: 
     if excess_failures < 0:
         return 0.0
     backoff = Backoff(first_delay, BACKOFF_SECONDS_MAX).compute_delay(excess_failures + 1)
-    return max(0.0, attempts.last + backoff - now)
+    return max(0.0, attempts.last_failure_at + backoff - now)

@@ -176,10 +176,10 @@ async def check_passcode(
             raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
         _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
         time_step = max(secret.find_periods(passcode, now), default=-1)
-        is_fresh = time_step > attempts.used
+        is_fresh = time_step > attempts.last_used_time_step
         tx.put(
             records.ATTEMPTS + path,
-            records.encode(MFAAttempts(used=time_step) if is_fresh else _add_failures(attempts, now)),
+            records.encode(MFAAttempts(last_used_time_step=time_step) if is_fresh else _add_failures(attempts, now)),
         )
     await tx.commit()
     if time_step < 0:
@@ -202,7 +202,11 @@ def _find_passcodes(method: MFAMethod, factors: Factors) -> tuple[str, ...] | No
 
 
 def _add_failures(attempts: MFAAttempts, now: float, count: int = 1) -> MFAAttempts:
-    return MFAAttempts(failures=max(0, attempts.failures + count), last=now, used=attempts.used)
+    return MFAAttempts(
+        failures=max(0, attempts.failures + count),
+        last_failure_at=now,
+        last_used_time_step=attempts.last_used_time_step,
+    )
 
 
 def _enforce_backoff(attempts: MFAAttempts, attempts_max: int, first_delay_seconds: float, now: float) -> None:

@@ -120,7 +120,7 @@ class MFAMethod(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         """Omit the settings, which contain keys."""
-        return f"<Method {self.type} {self.id}>"
+        return f"<MFAMethod {self.type} {self.id}>"
 
     @property
     def type(self) -> str:
@@ -161,14 +161,11 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MFAAttempts(msgspec.Struct, frozen=True, kw_only=True):
-    """An entity's failed attempts with a method, the time of the last one, and the latest passcode used.
-
-    `used` is the TOTP time step of that passcode.
-    """
+    """An entity's failed attempts with a method, and the TOTP time step of the latest passcode that it used."""
 
     failures: int = 0
-    last: float = 0.0
-    used: int = -1
+    last_failure_at: float = msgspec.field(default=0.0, name="last")
+    last_used_time_step: int = msgspec.field(default=-1, name="used")
 
 
 encode = msgspec.msgpack.Encoder().encode

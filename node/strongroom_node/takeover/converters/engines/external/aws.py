@@ -44,7 +44,9 @@ def convert(mount: SourceMount) -> None:
             ROLES.put(item.tx, ROLES.key(request), None, roles.build_role(None, request))
     for record in mount.scan("policy/"):
         mount.omit(
-            f"roles/{record.name}", "it has the form of Vault before 0.11: write it with credential_type", record
+            f"roles/{record.name}",
+            "it uses the legacy format of Vault before 0.11: recreate it with credential_type",
+            record,
         )
     for record in mount.scan("static-roles/"):
         with mount.item(f"static-roles/{record.name}", "static_roles") as item:
@@ -107,7 +109,7 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
     if lease.internal.boolean("is_sts"):
         return ConvertedLease(sessions.SESSION.name, {})
     if not username:
-        raise Omitted("it names no user")
+        raise Omitted("the lease has no IAM username")
     return ConvertedLease(users.USER.name, {"username": username, "made_at": lease.issue_time})
 
 

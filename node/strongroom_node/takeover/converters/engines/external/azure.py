@@ -88,7 +88,7 @@ def _convert_role(mount: SourceMount, item: Item, name: str, fields: JSONFields)
 def _read_application(fields: JSONFields, object_id: str, tenant_id: str, changed_at: float) -> Application:
     """Read the application of a role or a lease. Vault gives it no `uniqueName`, so only its IDs locate it."""
     if not object_id:
-        raise Omitted("it names no application")
+        raise Omitted("it has no application object ID")
     assignment_ids = fields.texts("role_assignment_ids")
     group_ids = fields.texts("group_membership_ids")
     return Application(
@@ -130,7 +130,7 @@ def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> Conver
         internal = msgspec.to_builtins(replace(converted, application=application))
         return ConvertedLease(credentials.SERVICE_PRINCIPAL.name, internal)
     if not (object_id and converted.key_id):
-        raise Omitted("it names no password")
+        raise Omitted("the lease has no password key ID")
     return ConvertedLease(credentials.PASSWORD.name, msgspec.to_builtins(replace(converted, object_id=object_id)))
 
 

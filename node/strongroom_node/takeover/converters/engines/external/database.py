@@ -218,7 +218,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     db_name = lease.internal.text("db_name") or (role.db_name if role else "")  # Vault before 1.1 stored no db_name
     username = lease.internal.text("username")
     if not (db_name and username):
-        raise Omitted("it names no user or no connection")
+        raise Omitted("the lease has no username or no connection")
     if _is_connection_omitted(mount, db_name):
         raise Omitted(f"the connection {db_name} is omitted")
     config = CONFIGS.get(mount.view, db_name)

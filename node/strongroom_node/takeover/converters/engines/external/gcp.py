@@ -127,7 +127,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
         raise Obsolete  # only Vault before 1.0 leased tokens, which cannot be revoked
     fields = lease.internal
     if (key := _KEY_NAME.fullmatch(fields.text("key_name"))) is None:
-        raise Omitted("it names no key")
+        raise Omitted("the lease has no key name")
     records = ROLESETS if fields.has("role_set") else STATIC_ACCOUNTS
     name = fields.text("role_set", "static_account")
     source_digest = fields.text("role_set_bindings", "static_account_bindings")

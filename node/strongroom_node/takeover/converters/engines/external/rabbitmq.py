@@ -42,7 +42,7 @@ def convert(mount: SourceMount) -> None:
 def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
     """Convert the lease of a user."""
     if not (username := lease.internal.text("username")):
-        raise Omitted("it names no user")
+        raise Omitted("the lease has no username")
     return ConvertedLease(credentials.USER.name, {"username": username})
 
 
