@@ -171,6 +171,11 @@ class Ledger:
             entries.append(DueWork(due_time, namespace_id, WorkKind(kind), key))
         return entries
 
+    def is_scheduled(self, work: DueWork) -> bool:
+        """Return whether a listed entry is still in the due index, counting commits in flight."""
+        with self._due_index.transaction() as tx:
+            return tx.get(work.key) is not None
+
     def set_due(self, tx: Transaction, namespace_id: str, kind: WorkKind, due_time: float) -> None:
         """Set the next due time of one kind of work in an existing namespace; infinity for never."""
         entry = self.get(namespace_id, tx)

@@ -131,6 +131,8 @@ class NamespaceScheduler:
             self._wake.set()
 
     async def _visit(self, work: DueWork) -> None:
+        if work.key and not self._ledger.is_scheduled(work):
+            return  # an earlier visit completed the work while the scheduler waited for the pacer
         record = self._store.get(work.namespace_id)
         if record is None:
             await self._postpone(work)

@@ -121,3 +121,18 @@ async def test_failed_lease_expiry_in_one_namespace_is_retried_later_and_does_no
     await fail_over(node)
     await run_due_work(node, 61)
     assert not node.accounts.existing
+
+
+async def test_visit_is_skipped_if_its_work_was_completed_after_it_was_listed(node):
+    await node.request("read", "a/accounts/creds")
+    tree = node.core.namespaces
+    with tree.store.transaction() as tx:
+        listed_work = tree.ledger.list_due(tx, 100)
+    assert len({work.kind for work in listed_work}) == 2
+    await run_due_work(node, DAY)
+    await fail_over(node)
+    await run_due_work(node)
+    opened_count = tree.opened_count
+    for work in listed_work:
+        await tree.scheduler._visit(work)
+    assert tree.opened_count == opened_count
