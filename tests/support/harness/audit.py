@@ -33,9 +33,9 @@ async def run_audited_node(folder: Path):
 
 
 async def wait_for_entries(node, folder: Path) -> None:
-    """Wait until the file has the entries of all requests so far."""
+    """Wait until the file has the entries of all requests so far. The last two entries are those of a marker request."""
     marker = f"cubbyhole/marker-{next(_MARKER_NUMBERS)}-end"
     await node.request("update", marker, value="v")
     async with asyncio.timeout(60):
-        while marker.encode() not in (folder / "audit.log").read_bytes():
+        while (folder / "audit.log").read_bytes().rpartition(b"\n")[0].count(marker.encode()) < 2:
             await asyncio.sleep(0.005)
