@@ -35,6 +35,9 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.errors import CodecInvalid, FrameInvalid
 
+NEW_CHALLENGE_ADVICE: Final = "request a new one"
+"""The end of each rejection that a new challenge can resolve. Joining nodes match on this text."""
+
 CHALLENGE_TTL_SECONDS: Final = 60.0
 CHALLENGE_BYTES_MAX: Final = 1024
 GRANT_BYTES_MAX: Final = 256 << 10
@@ -186,17 +189,17 @@ class JoinChallenger:
         validate_address(candidate.address)
         decrypted = self._decrypt_own_challenge(challenge)
         if decrypted is None:
-            raise JoinRejected("the challenge has expired or was not issued by this node: request a new one")
+            raise JoinRejected(f"the challenge has expired or was not issued by this node: {NEW_CHALLENGE_ADVICE}")
         nonce, node_id, expires_at = decrypted
         if not hmac.compare_digest(proof, _compute_proof(nonce, candidate)) or node_id != candidate.node_id:
             raise JoinRejected("the challenge response is invalid: the node has a different seal")
         if now >= expires_at:
-            raise JoinRejected("the challenge has expired: request a new one")
+            raise JoinRejected(f"the challenge has expired: {NEW_CHALLENGE_ADVICE}")
         self._solved_challenges = {
             solved_nonce: expiry for solved_nonce, expiry in self._solved_challenges.items() if expiry > now
         }
         if nonce in self._solved_challenges:
-            raise JoinRejected("the challenge was already used: request a new one")
+            raise JoinRejected(f"the challenge was already used: {NEW_CHALLENGE_ADVICE}")
         if len(self._solved_challenges) >= SOLVED_CHALLENGES_MAX:
             raise JoinRejected("too many nodes join at once: try again in a minute")
         self._solved_challenges[nonce] = expires_at

@@ -17,7 +17,14 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
-from strongroom_cluster.network.join import JoinCandidate, JoinFailed, JoinGrant, open_grant, solve_challenge
+from strongroom_cluster.network.join import (
+    NEW_CHALLENGE_ADVICE,
+    JoinCandidate,
+    JoinFailed,
+    JoinGrant,
+    open_grant,
+    solve_challenge,
+)
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.concurrency.loading import load
@@ -83,7 +90,14 @@ class JoinClient:
         except JoinUnavailable as error:
             log_fields = {"address": invitation.address, "reason": str(error)}
             self._log_limiter.log(_log.info, "invitation is no longer valid; requesting another", **log_fields)
-            return await self._request_grant(await self.request_invitation(), join_key)
+        invitation = await self.request_invitation()
+        try:
+            return await self._request_grant(invitation, join_key)
+        except JoinUnavailable as error:
+            # The restore that rejected the first attempt invalidates all challenges when it completes.
+            if NEW_CHALLENGE_ADVICE not in str(error):
+                raise
+        return await self._request_grant(invitation, join_key)
 
     async def _request_grant(self, invitation: JoinInvitation, join_key: SecretBytes) -> JoinGrant:
         candidate = self.candidate

@@ -1,7 +1,8 @@
-"""The errors of a joining node that cannot reach a member."""
+"""The errors of a joining node that cannot reach a member, and its retries."""
 
 import asyncio
 import ssl
+from types import SimpleNamespace
 
 import pytest
 import trustme
@@ -10,6 +11,38 @@ from support.servers.server import free_port
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
+
+RESTORING = "status 503 a snapshot is being restored; try again when that is done"
+STALE_CHALLENGE = "status 400 the challenge has expired or was not issued by this node: request a new one"
+
+
+class ScriptedClient(JoinClient):
+    """A client whose attempts are rejected for the listed reasons, and then succeed."""
+
+    def __init__(self, *reasons):
+        super().__init__(JoinCandidate("two", "127.0.0.1:8201", False, 1), [])
+        self.reasons = list(reasons)
+
+    async def request_invitation(self):
+        return SimpleNamespace(address="https://one.example")
+
+    async def _request_grant(self, invitation, join_key):
+        if self.reasons:
+            raise JoinUnavailable(self.reasons.pop(0))
+        return "grant"
+
+    async def join(self):
+        return await self.request_grant(await self.request_invitation(), None)
+
+
+async def test_join_is_retried_if_a_completed_restore_invalidated_the_challenge():
+    assert await ScriptedClient(RESTORING, STALE_CHALLENGE).join() == "grant"
+
+
+@pytest.mark.parametrize("reasons", [[RESTORING] * 2, [STALE_CHALLENGE] * 3])
+async def test_join_retries_are_limited_and_report_the_last_rejection(reasons):
+    with pytest.raises(JoinUnavailable, match=reasons[-1]):
+        await ScriptedClient(*reasons).join()
 
 
 async def expect_join_error(port: int, ca: trustme.CA) -> str:
