@@ -37,5 +37,5 @@ async def wait_for_entries(node, folder: Path) -> None:
     marker = f"cubbyhole/marker-{next(_MARKER_NUMBERS)}-end"
     await node.request("update", marker, value="v")
     async with asyncio.timeout(60):
-        while (folder / "audit.log").read_bytes().rpartition(b"\n")[0].count(marker.encode()) < 2:
+        while sum(entry["request"].get("path") == marker for entry in read_audit_entries(folder / "audit.log")) < 2:
             await asyncio.sleep(0.005)
