@@ -33,7 +33,7 @@ def render_address(template: str, interfaces: Interfaces = list_local_addresses)
     def require_first_address(addresses: Iterable[str]) -> str:
         address = next(iter(addresses), "")
         if not address:
-            raise FunctionError("no interface has such an address")
+            raise FunctionError("no network interface has a matching address")
         return address
 
     def find_private(*_ignored: str) -> str:

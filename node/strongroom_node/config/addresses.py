@@ -32,4 +32,4 @@ def expand_template(address: str, interfaces: Interfaces = list_local_addresses)
     try:
         return render_address(address, interfaces)
     except TemplateError as error:
-        raise AddressInvalid(f'the template in "{address}" finds no address: {error.message}') from error
+        raise AddressInvalid(f'the template in "{address}" did not resolve to an address: {error.message}') from error

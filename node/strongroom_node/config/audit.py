@@ -18,7 +18,7 @@ _PARAMETERS: Final = {
     "path": Parameter(
         values.read_string, "The device's name in `sys/audit`, usually written as the block's second label."
     ),
-    "description": Parameter(values.read_string, "A text that `audit list` shows."),
+    "description": Parameter(values.read_string, "A description, shown by `audit list`."),
     "local": Parameter(
         values.read_boolean, "Reported by `sys/audit` as in Vault. The device is replicated either way."
     ),
@@ -33,11 +33,13 @@ def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclarat
     kind = settings.get("type", "")
     path = settings.get("path", "").strip("/")
     if not kind or not path or len(block.labels) > 2:
-        raise HCLError(block.position, 'audit needs a type and a path, such as audit "file" "main"')
+        raise HCLError(block.position, 'audit stanza requires a type and a path, such as audit "file" "main"')
     if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):
-        raise HCLError(block.position, "audit has an invalid path")
+        raise HCLError(block.position, "audit stanza has an invalid path")
     if kind not in registry.BUILTIN:
-        raise HCLError(block.position, f'unknown audit device type "{kind}"; there are {", ".join(registry.BUILTIN)}')
+        raise HCLError(
+            block.position, f'unknown audit device type "{kind}"; valid types: {", ".join(registry.BUILTIN)}'
+        )
     options = _decode_options(kind, block.body, report)
     try:
         sink_options, directories = _resolve_file(options) if kind == "file" else (options, file.AllowedDirectories())
@@ -63,12 +65,14 @@ def check_audit_devices(declarations: Sequence[DeviceDeclaration], *, allows_pre
         if index == DEVICES_MAX:
             raise ConfigInvalid(f"{subject} exceeds the limit of {DEVICES_MAX} devices")
         if declaration.options.get("prefix") and not allows_prefix:
-            raise ConfigInvalid(f"{subject} has a prefix, which needs allow_audit_log_prefixing = true")
+            raise ConfigInvalid(f"{subject} has a prefix, which requires allow_audit_log_prefixing = true")
         for earlier_declaration in declarations[:index]:
             if earlier_declaration.path.startswith(declaration.path) or declaration.path.startswith(
                 earlier_declaration.path
             ):
-                raise ConfigInvalid(f"{subject} conflicts with the path of the one at {earlier_declaration.location}")
+                raise ConfigInvalid(
+                    f"{subject} conflicts with the path of the device at {earlier_declaration.location}"
+                )
 
 
 def _decode_options(kind: str, body: ObjectValue, report: NoticeCollector) -> dict[str, str]:

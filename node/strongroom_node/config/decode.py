@@ -89,7 +89,7 @@ def decode_block(
             report.warn_unknown_key(item, {*readers, *nested_blocks})
             continue
         if len(item.keys) > 1:
-            raise HCLError(item.keys[1].position, f"{item.name} takes no name")
+            raise HCLError(item.keys[1].position, f"{item.name} does not accept a label")
         settings[reader[0]] = reader[1](item.name, item.value)
     return settings
 

@@ -10,7 +10,7 @@ def suggest_name(item: Item, valid_keys: Iterable[str]) -> str:
     names = sorted(valid_keys)
     for key in item.keys[1:]:
         if key.text.lower() in names and key.position.line > item.position.line:
-            return f"{key.text} in line {key.position.line} was read as a part of it; a comment begins with #"
+            return f"{key.text} on line {key.position.line} was parsed as part of this field; comments start with #"
     from difflib import get_close_matches  # noqa: PLC0415 -- a valid configuration does not need it
 
     close_matches = get_close_matches(item.name.lower(), names, 1, 0.75)

@@ -207,7 +207,7 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
         raise HCLError(block.position, "listener type must be specified")
     settings["type"] = settings["type"].lower()
     if settings["type"] not in _DEFAULT_ADDRESSES:
-        raise HCLError(block.position, f'unsupported listener type "{settings["type"]}"; there are tcp and unix')
+        raise HCLError(block.position, f'unsupported listener type "{settings["type"]}"; valid types: tcp, unix')
     settings["address"] = settings.get("address") or _DEFAULT_ADDRESSES[settings["type"]]
     if "tls_cipher_suites" in settings:
         settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, report)
@@ -237,8 +237,10 @@ def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeC
     if not retired_suites:
         return names
     if len(retired_suites) == len(names):
-        raise HCLError(position, f"tls_cipher_suites: none of these is offered any more: {', '.join(retired_suites)}")
-    report.warn(f"tls_cipher_suites: these suites are no longer offered: {', '.join(retired_suites)}", position)
+        raise HCLError(position, f"tls_cipher_suites: none of these suites is supported: {', '.join(retired_suites)}")
+    report.warn(
+        f"tls_cipher_suites: ignoring suites that are no longer supported: {', '.join(retired_suites)}", position
+    )
     return tuple(name for name in names if name not in RETIRED_SUITES)
 
 
@@ -246,7 +248,10 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
     checks = (
         (listener.tls_min_version in _TLS_VERSIONS, f"tls_min_version must be one of {', '.join(_TLS_VERSIONS)}"),
         (listener.tls_max_version in _TLS_VERSIONS, f"tls_max_version must be one of {', '.join(_TLS_VERSIONS)}"),
-        (listener.tls_min_version <= listener.tls_max_version, "tls_min_version is above tls_max_version"),
+        (
+            listener.tls_min_version <= listener.tls_max_version,
+            "tls_min_version must not be greater than tls_max_version",
+        ),
         (
             listener.proxy_protocol_behavior in _PROXY_BEHAVIORS,
             "proxy_protocol_behavior must be use_always, allow_authorized or deny_unauthorized",
@@ -267,7 +272,7 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
         (listener.x_forwarded_for_hop_skips >= 0, "x_forwarded_for_hop_skips cannot be negative"),
         (
             not (listener.tls_require_and_verify_client_cert and listener.tls_disable_client_certs),
-            "tls_disable_client_certs and tls_require_and_verify_client_cert exclude each other",
+            "tls_disable_client_certs and tls_require_and_verify_client_cert are mutually exclusive",
         ),
         (
             not listener.telemetry.metrics_path or listener.telemetry.metrics_only,
@@ -287,11 +292,13 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
 
 def _check_pki(listener: ListenerConfig, position: Position) -> None:
     if listener.tls_cert_file or listener.tls_key_file:
-        raise HCLError(position, "tls_pki_path and tls_cert_file exclude each other")
+        raise HCLError(position, "tls_pki_path and tls_cert_file are mutually exclusive")
     if _PKI_SIGN_PATH.fullmatch(listener.tls_pki_path) is None:
         raise HCLError(position, "tls_pki_path must be MOUNT/sign/ROLE, such as pki/sign/node")
     if not listener.tls_pki_names or not all(name and name.isascii() for name in listener.tls_pki_names):
-        raise HCLError(position, "tls_pki_names must have the host names and addresses at which clients call this node")
+        raise HCLError(
+            position, "tls_pki_names must list the host names and IP addresses that clients use for this node"
+        )
 
 
 def _uses_acme(listener: ListenerConfig) -> bool:

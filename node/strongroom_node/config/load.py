@@ -54,7 +54,7 @@ _LOCKOUT_PARAMETERS: Final = {
     "lockout_counter_reset": Parameter(
         values.read_duration, "The time without a failed login after which the count restarts; 15m by default."
     ),
-    "disable_lockout": Parameter(values.read_boolean, "Never lock a user out."),
+    "disable_lockout": Parameter(values.read_boolean, "Disable user lockout."),
 }
 
 
@@ -220,7 +220,7 @@ def _add_storage(state: _MergedSettings, tree: ObjectValue, report: NoticeCollec
 def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) -> None:
     kind = block.labels[0].lower() if block.labels else "all"
     if kind not in ("all", "userpass", "ldap", "approle"):
-        raise HCLError(block.position, f'user_lockout "{kind}": there are all, userpass, ldap and approle')
+        raise HCLError(block.position, f'user_lockout "{kind}": the type must be all, userpass, ldap or approle')
     state.lockout.setdefault(kind, {}).update(decode_block(build_readers(_LOCKOUT_PARAMETERS), block.body, report))
 
 
@@ -287,16 +287,16 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
             types = ", ".join(sorted(availability.SEAL_TYPES))
             raise ConfigInvalid(
                 f'{_format_location(seal.location)}seal "{seal.type}" is not available in this version; '
-                f"there are {types}"
+                f"available types: {types}"
             )
         if seal.disabled and seal.type == "shamir":
             raise ConfigInvalid(
-                f'{_format_location(seal.location)}seal "shamir" cannot be disabled: leave the stanza out'
+                f'{_format_location(seal.location)}seal "shamir" cannot be disabled: remove the stanza instead'
             )
     enabled_seals = [seal for seal in seals if not seal.disabled]
     if len(enabled_seals) > 1:
         raise ConfigInvalid(
-            f"{_format_location(enabled_seals[1].location)}several seals at once are not available in this version"
+            f"{_format_location(enabled_seals[1].location)}multiple enabled seals are not supported in this version"
         )
     disabled_seals = [seal for seal in seals if seal.disabled]
     if len(disabled_seals) > 1:
@@ -310,7 +310,7 @@ def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None
         reason = f"unknown storage type {storage.type}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
             reason = f'storage "{storage.type}" is not available in this version'
-        raise ConfigInvalid(f"{_format_location(storage.location)}{reason}; there are {types}")
+        raise ConfigInvalid(f"{_format_location(storage.location)}{reason}; available types: {types}")
     if storage.type in ("file", "raft") and not storage.path:
         raise ConfigInvalid(f"{_format_location(storage.location)}'path' must be set")
     if missing_login_message := describe_missing_login(storage):

@@ -38,7 +38,7 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
         yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', location)
     for name, location in locations.items():
         if name in availability.IGNORED_BLOCKS:
-            yield ConfigNotice(f"{name} is read but not available in this version", location)
+            yield ConfigNotice(f"{name} is ignored: it is not available in this version", location)
         elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
             yield ConfigNotice(f"{name} has no effect in this version", location)
 
@@ -104,12 +104,12 @@ def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceL
             yield from _report_static_key_paths(seal)
     if config.raw_storage_endpoint:
         yield ConfigNotice(
-            "raw_storage_endpoint opens sys/raw to every token with sudo on it", locations.get("raw_storage_endpoint")
+            "raw_storage_endpoint exposes sys/raw to every token with sudo on it", locations.get("raw_storage_endpoint")
         )
     for listener in config.listeners:
         if listener.type == "tcp" and listener.tls_disable and listener.host not in ("127.0.0.1", "::1", "localhost"):
             yield ConfigNotice(
-                f"the listener on {listener.address} has TLS disabled: tokens and secrets travel in clear"
+                f"the listener on {listener.address} has TLS disabled: tokens and secrets are sent in plaintext"
             )
         if listener.tls_min_version in ("tls10", "tls11"):
             yield ConfigNotice(
@@ -139,10 +139,10 @@ def report_storage_settings(storage: StorageConfig | None) -> Iterator[ConfigNot
 
 def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
     if _is_remote_http_url(str(seal.settings.get("address", ""))):
-        yield ConfigNotice('seal "transit" reaches its server without TLS: its token travels in clear', seal.location)
+        yield ConfigNotice('seal "transit" connects without TLS: its token is sent in plaintext', seal.location)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
         yield ConfigNotice(
-            'seal "transit" does not verify its server: any server at that address receives the token', seal.location
+            'seal "transit" skips TLS verification: any server at that address receives the token', seal.location
         )
 
 
@@ -167,7 +167,9 @@ def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
     for name in ("current_key", "previous_key"):
         value = str(seal.settings.get(name, ""))
         if len(value.encode()) == KEY_BYTES and value.startswith(("/", "./", "../", "~/")):
-            text = f'seal "static": {name} looks like a path, but its text is used as the key; a file is file:///PATH'
+            text = (
+                f'seal "static": {name} looks like a path, but is used as a literal key; for a file, use file:///PATH'
+            )
             yield ConfigNotice(text, seal.location)
 
 

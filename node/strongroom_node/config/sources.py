@@ -51,9 +51,7 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
         files = list(_list_config_files(Path(path)))
         sources += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:
-            sources.append(
-                ConfigSource(f"{path}, a directory of which {' and '.join(_SUFFIXES)} files are read", parse(""))
-            )
+            sources.append(ConfigSource(f"{path}, a directory without {' or '.join(_SUFFIXES)} files", parse("")))
     return sources
 
 

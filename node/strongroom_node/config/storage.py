@@ -102,7 +102,8 @@ _DATABASE_PARAMETERS: Final = {
         values.read_string, "The node's unique name. By default, the node generates one and stores it in `path`."
     ),
     "max_connect_retries": Parameter(
-        values.read_integer, "How often a starting node retries its first connection; 1 by default. 0 retries forever."
+        values.read_integer,
+        "How many times a node retries its initial connection at startup; 1 by default. 0 retries forever.",
     ),
     "ha_enabled": Parameter(values.read_boolean, "The nodes always elect a leader, so `false` only causes a warning."),
     "max_idle_connections": Parameter(values.read_integer, None),
@@ -111,11 +112,12 @@ _DATABASE_PARAMETERS: Final = {
 _POSTGRESQL_PARAMETERS: Final = {
     **_DATABASE_PARAMETERS,
     "connection_url": Parameter(
-        values.read_string, "A URL or `host=... user=...` string. Of several hosts, the writable one is used. Required."
+        values.read_string,
+        "A URL or `host=... user=...` string. If it lists several hosts, the writable one is used. Required.",
     ),
     "table": Parameter(
         values.read_string,
-        "The name prefix of the tables; `strongroom` by default. A Vault table of that name is left alone.",
+        "The name prefix of the tables; `strongroom` by default. A Vault table with that name is not modified.",
     ),
     "skip_create_table": Parameter(
         values.read_boolean, "Expect the tables to exist, so that the role needs no privilege to create them."
@@ -131,7 +133,7 @@ _MYSQL_PARAMETERS: Final = {
     ),
     "table": Parameter(
         values.read_string,
-        "The name prefix of the tables; `vault` by default. A Vault table of that name is left alone.",
+        "The name prefix of the tables; `vault` by default. A Vault table with that name is not modified.",
     ),
     "username": Parameter(values.read_string, "The database user. Required."),
     "password": Parameter(values.read_string, "The user's password. Required."),
@@ -238,7 +240,7 @@ def describe_missing_login(storage: StorageConfig) -> str:
     """Return an error message if a database storage lacks a required setting, or else an empty string."""
     for name, variable in DATABASE_LOGINS.get(storage.type, {}).items():
         if not storage.settings.get(name):
-            return f"'{name}' must be set, here or as VAULT_{variable}"
+            return f"'{name}' must be set in the stanza or with VAULT_{variable}"
     return ""
 
 

@@ -46,12 +46,12 @@ def read_boolean(name: str, value: Value) -> bool:
 
 def read_integer(name: str, value: Value) -> int:
     """Read an integer."""
-    literal = _require_scalar(name, value, "a whole number")
+    literal = _require_scalar(name, value, "an integer")
     if isinstance(literal.value, int) and not isinstance(literal.value, bool):
         return literal.value
     if isinstance(literal.value, str) and _INTEGER.match(literal.value.strip()):
         return int(literal.value)
-    raise HCLError(literal.position, f"{name} must be a whole number")
+    raise HCLError(literal.position, f"{name} must be an integer")
 
 
 def read_size(name: str, value: Value) -> int:
@@ -91,7 +91,7 @@ def read_networks(name: str, value: Value) -> tuple[Network, ...]:
         try:
             networks.append(ip_network(address.strip(), strict=False))
         except ValueError:
-            raise HCLError(value.position, f"{name} must hold addresses or CIDR blocks") from None
+            raise HCLError(value.position, f"{name} must contain IP addresses or CIDR blocks") from None
     return tuple(networks)
 
 
@@ -124,7 +124,9 @@ def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, 
             raise HCLError(value.position, f"{name} must be a block")
         for item in element.items:
             if _STATUS_KEY.match(item.name) is None:
-                raise HCLError(item.position, f'{name}: "default", a status or a class such as "2xx" must come first')
+                raise HCLError(
+                    item.position, f'{name}: each key must be "default", a status code or a class such as "2xx"'
+                )
             by_status.setdefault(item.name, {}).update(_parse_headers(name, item.value))
     return by_status
 
@@ -133,7 +135,7 @@ def _parse_headers(name: str, value: Value) -> dict[str, str]:
     headers: dict[str, str] = {}
     for element in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(element, ObjectValue):
-            raise HCLError(element.position, f"{name} must hold headers by name")
+            raise HCLError(element.position, f"{name} must map header names to values")
         for item in element.items:
             text = "; ".join(
                 read_strings(name, item.value) if isinstance(item.value, ListValue) else [read_string(name, item.value)]

@@ -38,7 +38,7 @@ def test_json_and_hcl_initialize_stanzas_parse_to_the_same_requests(tmp_path):
     ("text", "message"),
     [
         ('initialize "a" {}', r"1:1: initialize \"a\" has no request"),
-        ('initialize "1a" {}', "1:1: initialize needs one name"),
+        ('initialize "1a" {}', "1:1: initialize requires exactly one name"),
         (format_stanza(READ) * 2, r"7:1: initialize \"a\" is declared twice"),
         (format_stanza(f'{READ}\n}}\nrequest "b" {{\n{READ}'), r"6:1: request \"b\" is declared twice"),
         (format_stanza('operation = "read"'), "2:1: path is missing"),

@@ -17,7 +17,7 @@ def parse_listener(body, kind="tcp"):
         ('tls_disable = 1 tls_min_version = "ssl3"', "tls_min_version must be one of tls10, tls11, tls12, tls13"),
         (
             'tls_disable = 1 tls_min_version = "tls13" tls_max_version = "tls12"',
-            "tls_min_version is above tls_max_version",
+            "tls_min_version must not be greater than tls_max_version",
         ),
         ('tls_disable = 1 proxy_protocol_behavior = "maybe"', "proxy_protocol_behavior must be"),
         (
@@ -31,11 +31,14 @@ def parse_listener(body, kind="tcp"):
             'tls_disable = 1 custom_response_headers { "default" = { "x-vault-a" = "b" } }',
             "X-Vault headers cannot be set",
         ),
-        ("tls_disable = 1 tls_require_and_verify_client_cert = 1 tls_disable_client_certs = 1", "exclude each other"),
-        ('tls_pki_path = "pki/sign/n" tls_cert_file = "c"', "tls_pki_path and tls_cert_file exclude each other"),
+        (
+            "tls_disable = 1 tls_require_and_verify_client_cert = 1 tls_disable_client_certs = 1",
+            "are mutually exclusive",
+        ),
+        ('tls_pki_path = "pki/sign/n" tls_cert_file = "c"', "tls_pki_path and tls_cert_file are mutually exclusive"),
         ('tls_pki_path = "pki/issue/n" tls_pki_names = "a"', "tls_pki_path must be MOUNT/sign/ROLE"),
         ('tls_pki_names = ["a"]', "tls_pki_path must be MOUNT/sign/ROLE"),
-        ('tls_pki_path = "pki/sign/n"', "tls_pki_names must have"),
+        ('tls_pki_path = "pki/sign/n"', "tls_pki_names must list"),
     ],
 )
 def test_invalid_listener_is_rejected(body, reason):
@@ -54,8 +57,8 @@ def test_obsolete_cipher_suites_are_dropped_with_a_notice(obsolete):
     )
     assert decode_listener(block, collector).tls_cipher_suites == (GOOD,)
     (notice,) = collector.notices
-    assert str(notice) == f"tls_cipher_suites: these suites are no longer offered: {obsolete} at f:3:22"
-    with pytest.raises(HCLError, match=f"none of these is offered any more: {obsolete}"):
+    assert str(notice) == f"tls_cipher_suites: ignoring suites that are no longer supported: {obsolete} at f:3:22"
+    with pytest.raises(HCLError, match=f"none of these suites is supported: {obsolete}"):
         parse_listener(f'tls_disable = 1 tls_cipher_suites = ["{obsolete}"]')
 
 

@@ -279,32 +279,32 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         ('ui = "maybe"', "f0.hcl:1:6: ui must be true or false"),
         ("\n  default_lease_ttl = true", 'f0.hcl:2:23: default_lease_ttl must be a duration such as "90s" or "5d"'),
         ('default_lease_ttl = "-1h"', 'f0.hcl:1:21: default_lease_ttl must be a duration such as "90s" or "5d"'),
-        ('cache_size = "many"', "f0.hcl:1:14: cache_size must be a whole number"),
+        ('cache_size = "many"', "f0.hcl:1:14: cache_size must be an integer"),
         ("cluster_name = {}", "f0.hcl:1:16: cluster_name must be a string"),
-        ('ui "x" {}', "f0.hcl:1:4: ui takes no name"),
+        ('ui "x" {}', "f0.hcl:1:4: ui does not accept a label"),
         ('log_level = "loud"', "f0.hcl:1:13: log_level must be trace, debug, info, warn or error"),
         ('listener "tcp" {}', "f0.hcl:1:1: 'tls_cert_file' must be set, or tls_disable = true"),
-        ('listener "quic" {}', 'f0.hcl:1:1: unsupported listener type "quic"; there are tcp and unix'),
+        ('listener "quic" {}', 'f0.hcl:1:1: unsupported listener type "quic"; valid types: tcp, unix'),
         ("listener = 5", "f0.hcl:1:12: listener must be a block"),
         ('listener "tcp" { tls_disable = 1 address = "a:b" }', 'f0.hcl:1:1: "a:b" is not a valid listen address'),
-        ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: the template in "{{ GetMood }}" finds no address: function "GetMood" not defined'),
+        ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: the template in "{{ GetMood }}" did not resolve to an address: function "GetMood" not defined'),
         ('storage "raft" { path = "x" performance_multiplier = 11 }', "f0.hcl:1:1: performance_multiplier must be from 0 to 10"),
-        ('user_lockout "kerberos" {}', 'f0.hcl:1:1: user_lockout "kerberos": there are all, userpass, ldap and approle'),
+        ('user_lockout "kerberos" {}', 'f0.hcl:1:1: user_lockout "kerberos": the type must be all, userpass, ldap or approle'),
         (BASE + 'max_lease_ttl = "1h" default_lease_ttl = "2h"', "f0.hcl:4:22: default_lease_ttl is longer than max_lease_ttl"),
         (BASE + 'seal "ocikms" { key_id = "k" }',
-         'f0.hcl:4:1: seal "ocikms" is not available in this version; there are awskms, azurekeyvault, gcpckms, pkcs11, shamir, static, transit'),
-        (BASE + 'seal "static" {}\nseal "transit" {}', "f0.hcl:5:1: several seals at once are not available in this version"),
+         'f0.hcl:4:1: seal "ocikms" is not available in this version; available types: awskms, azurekeyvault, gcpckms, pkcs11, shamir, static, transit'),
+        (BASE + 'seal "static" {}\nseal "transit" {}', "f0.hcl:5:1: multiple enabled seals are not supported in this version"),
         (BASE + 'seal "static" { disabled = "true" }\nseal "transit" { disabled = true }',
          "f0.hcl:5:1: only one seal may be disabled: the old seal of a seal migration"),
-        (BASE + 'seal "shamir" { disabled = "true" }', 'f0.hcl:4:1: seal "shamir" cannot be disabled: leave the stanza out'),
+        (BASE + 'seal "shamir" { disabled = "true" }', 'f0.hcl:4:1: seal "shamir" cannot be disabled: remove the stanza instead'),
         ('storage "raft" { node_id = "x" } listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: 'path' must be set"),
         ('storage "mssql" { connection_url = "u" } listener "tcp" { tls_disable = 1 }',
-         'f0.hcl:1:1: storage "mssql" is not available in this version; there are file, inmem, mysql, postgresql, raft'),
+         'f0.hcl:1:1: storage "mssql" is not available in this version; available types: file, inmem, mysql, postgresql, raft'),
         ('storage "mysql" { username = "u" } listener "tcp" { tls_disable = 1 }',
-         "f0.hcl:1:1: 'password' must be set, here or as VAULT_MYSQL_PASSWORD"),
+         "f0.hcl:1:1: 'password' must be set in the stanza or with VAULT_MYSQL_PASSWORD"),
         ('storage "postgresql" {} listener "tcp" { tls_disable = 1 }',
-         "f0.hcl:1:1: 'connection_url' must be set, here or as VAULT_PG_CONNECTION_URL"),
-        ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; there are file, inmem, mysql, postgresql, raft"),
+         "f0.hcl:1:1: 'connection_url' must be set in the stanza or with VAULT_PG_CONNECTION_URL"),
+        ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; available types: file, inmem, mysql, postgresql, raft"),
     ],
 )  # fmt: skip
 def test_invalid_configuration_is_rejected_with_its_position(text, reason):
@@ -344,7 +344,7 @@ def test_keys_are_case_insensitive():
         ('storage "inmem" {}\nlistener "tcp" { tls_disabel = true }',
          "warning: unknown or unsupported field tls_disabel found in configuration at f0.hcl:2:18: did you mean tls_disable?"),
         ('Our server\nstorage "inmem" {}',
-         "warning: unknown or unsupported field Our found in configuration at f0.hcl:1:1: storage in line 2 was read as a part of it; a comment begins with #"),
+         "warning: unknown or unsupported field Our found in configuration at f0.hcl:1:1: storage on line 2 was parsed as part of this field; comments start with #"),
         ("# nothing", "read: f0.hcl (empty)"),
     ],
 )  # fmt: skip
@@ -358,7 +358,7 @@ def test_directory_without_configuration_files_is_reported(tmp_path):
     (tmp_path / "server.conf").write_text(BASE)
     with pytest.raises(ConfigInvalid, match="A storage backend must be specified") as raised:
         load_config([tmp_path], {})
-    assert raised.value.details == (f"read: {tmp_path}, a directory of which .hcl and .json files are read (empty)",)
+    assert raised.value.details == (f"read: {tmp_path}, a directory without .hcl or .json files (empty)",)
 
 
 def test_every_service_registration_is_loaded():
@@ -417,11 +417,11 @@ def test_ineffective_and_risky_settings_get_a_notice():
     assert 'ha_storage "consul" is not available in this version at f0.hcl:4:1' in messages
     assert 'service_registration "nomad" is not available in this version at f0.hcl:5:1' in messages
     assert "license_path has no effect in this version at f0.hcl:6:1" in messages
-    assert "entropy is read but not available in this version at f0.hcl:8:1" in messages
+    assert "entropy is ignored: it is not available in this version at f0.hcl:8:1" in messages
     assert "dogstatsd_addr of telemetry has no effect in this version" in messages
     assert "redact_version of the listener on 0.0.0.0:9 has no effect in this version" in messages
-    assert "the listener on 0.0.0.0:9 has TLS disabled: tokens and secrets travel in clear" in messages
-    assert any(line.startswith("raw_storage_endpoint opens sys/raw") for line in messages)
+    assert "the listener on 0.0.0.0:9 has TLS disabled: tokens and secrets are sent in plaintext" in messages
+    assert any(line.startswith("raw_storage_endpoint exposes sys/raw") for line in messages)
     assert not any("disable_clustering" in line for line in messages)
 
 
@@ -429,11 +429,8 @@ def test_transit_seal_without_tls_or_verification_gets_a_notice():
     def list_seal_notices(settings):
         return list_notices(BASE + 'seal "transit" { ' + settings + " }")
 
-    assert "its token travels in clear" in list_seal_notices('address = "http://vault.internal:8200"')[0]
-    assert (
-        "does not verify its server"
-        in list_seal_notices('address = "https://vault.internal" tls_skip_verify = true')[0]
-    )
+    assert "its token is sent in plaintext" in list_seal_notices('address = "http://vault.internal:8200"')[0]
+    assert "skips TLS verification" in list_seal_notices('address = "https://vault.internal" tls_skip_verify = true')[0]
     for safe_settings in ('address = "https://vault.internal"', 'address = "http://127.0.0.1:8100"'):
         assert list_seal_notices(safe_settings) == []
 
@@ -452,7 +449,7 @@ def test_transit_seal_without_tls_or_verification_gets_a_notice():
 )
 def test_transit_seal_with_plain_http_to_a_remote_host_gets_a_notice(address):
     (notice,) = list_notices(BASE + f'seal "transit" {{ address = "{address}" }}')
-    assert "its token travels in clear" in notice
+    assert "its token is sent in plaintext" in notice
 
 
 @pytest.mark.parametrize(

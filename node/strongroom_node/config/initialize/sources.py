@@ -67,7 +67,7 @@ def require_known_keys(block: ObjectValue, names: Collection[str]) -> None:
     """Raise HCLError for an unknown key. A warning is not enough, because the requests run only once."""
     for item in block.items:
         if item.name not in names:
-            hint = suggest_name(item, names) or f"there are {', '.join(names)}"
+            hint = suggest_name(item, names) or f"valid fields: {', '.join(names)}"
             raise HCLError(item.position, f"unknown field {item.name}", hint)
 
 
@@ -101,7 +101,7 @@ def _read_required(block: ObjectValue, name: str) -> str:
 def _read_choice(block: ObjectValue, name: str, choices: Collection[str]) -> str:
     choice = _read_required(block, name)
     if choice not in choices:
-        raise HCLError(block.position, f'unknown {name} "{choice}"', f"there are {', '.join(choices)}")
+        raise HCLError(block.position, f'unknown {name} "{choice}"', f"valid values: {', '.join(choices)}")
     return choice
 
 

@@ -73,7 +73,7 @@ def decode_initialize(
 
 def _read_name(block: Block, kind: str, used_names: Collection[str]) -> str:
     if len(block.labels) != 1 or not re.fullmatch(_NAME_PATTERN, block.labels[0]):
-        raise HCLError(block.position, f"{kind} needs one name that matches {_NAME_PATTERN}")
+        raise HCLError(block.position, f"{kind} requires exactly one name, matching {_NAME_PATTERN}")
     if block.labels[0] in used_names:
         raise HCLError(block.position, f'{kind} "{block.labels[0]}" is declared twice')
     return block.labels[0]
@@ -98,7 +98,7 @@ def _decode_field(
     if duplicates:
         raise HCLError(duplicates[0].position, f"{name} is set twice")
     if len(item.keys) > 1:
-        raise HCLError(item.keys[1].position, f"{name} takes no name")
+        raise HCLError(item.keys[1].position, f"{name} does not accept a label")
     value = decode_value(item.value, report)
     for source in iter_sources(value):
         if source.kind in {"request", "response"} and source.request_key not in earlier_keys:
