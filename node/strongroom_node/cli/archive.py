@@ -94,7 +94,7 @@ def read_meta(file: BinaryIO) -> dict[str, Any]:
 def _verify_archive(small_files: dict[str, bytes], digests: dict[str, str], state_bytes: int) -> SnapshotArchive:
     missing = [name for name in ARCHIVE_FILES[:3] if name not in digests]
     if missing:
-        raise CorruptArchive(f"it lacks {', '.join(missing)}")
+        raise CorruptArchive(f"it is missing {', '.join(missing)}")
     lines = small_files["SHA256SUMS"].decode("ascii", "replace").splitlines()
     sums = {match[2]: match[1] for line in lines if (match := _CHECKSUM_LINE.fullmatch(line)) is not None}
     for name in ("meta.json", _STATE_FILE):
@@ -103,9 +103,9 @@ def _verify_archive(small_files: dict[str, bytes], digests: dict[str, str], stat
     try:
         meta = json.loads(small_files["meta.json"])
     except (ValueError, RecursionError) as error:
-        raise CorruptArchive("meta.json cannot be read") from error
+        raise CorruptArchive("meta.json is not valid JSON") from error
     if not isinstance(meta, dict):
-        raise CorruptArchive("meta.json cannot be read")
+        raise CorruptArchive("meta.json is not a JSON object")
     return SnapshotArchive(meta, state_bytes, "SHA256SUMS.sealed" in digests)
 
 
@@ -135,7 +135,7 @@ def _read_content(stream: gzip.GzipFile, size: int) -> Any:
     while remaining_bytes:
         chunk = stream.read(min(remaining_bytes, CHUNK_BYTES))
         if not chunk:
-            raise CorruptArchive("it is cut short")
+            raise CorruptArchive("it is truncated")
         remaining_bytes -= len(chunk)
         yield chunk
     _read_exactly(stream, -size % TAR_BLOCK_BYTES)
@@ -144,7 +144,7 @@ def _read_content(stream: gzip.GzipFile, size: int) -> Any:
 def _read_exactly(stream: gzip.GzipFile, size: int) -> bytes:
     block = stream.read(size) if size else b""
     if len(block) != size:
-        raise CorruptArchive("it is cut short")
+        raise CorruptArchive("it is truncated")
     return block
 
 

@@ -22,7 +22,7 @@ class KeyCounter:
         try:
             records = self._parser.feed(chunk)
         except self._format.SnapshotInvalid as error:
-            raise CorruptArchive(f"-depth and -filter need an intact snapshot of this program: {error}") from error
+            raise CorruptArchive(f"-depth and -filter require a valid Strongroom snapshot: {error}") from error
         for key, record in records:
             name = key.decode("utf-8", "replace")
             if name.startswith(self._prefix) and not key.startswith(self._reserved):

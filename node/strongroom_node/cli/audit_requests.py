@@ -54,9 +54,13 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
             totals[request] = (count + 1, max(last_time, time))
             first_time = min(first_time, time)
             if len(totals) > REQUESTS_MAX:
-                raise CommandFailed(f"The audit logs have over {REQUESTS_MAX:,} distinct requests. Split them.", 1)
+                raise CommandFailed(
+                    f"The audit logs contain more than {REQUESTS_MAX:,} distinct requests. Split the logs.", 1
+                )
     if not totals:
-        raise CommandFailed(f"{', '.join(files)}: no authenticated request to this namespace in JSON format", 1)
+        raise CommandFailed(
+            f"{', '.join(files)}: found no JSON audit entries for authenticated requests to this namespace", 1
+        )
     if malformed_count:
         context.streams.print_stderr(
             f"WARNING! Skipped {format_count(malformed_count, 'line')} without an audit entry."

@@ -10,7 +10,7 @@ from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.streams import STDIN, Streams, read_file
 
 _PARSE_ERROR: Final = "Failed to parse K=V data"
-_VALUE_WARNING: Final = 'WARNING! The value of "{key}" {what}, which is kept as part of it. To leave it out: {instead}'
+_VALUE_WARNING: Final = 'WARNING! The value of "{key}" {problem}, which is kept as part of it. To remove it: {remedy}'
 _BLANK_VALUE_WARNING: Final = (
     'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
 )
@@ -31,7 +31,7 @@ def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
     for argument in filter(None, arguments):  # a script's "$MORE" may expand to an empty string
         try:
             if argument in stdin_arguments[1:]:
-                raise ValueError("standard input can be read once only")  # noqa: TRY301  -- reported like the rest
+                raise ValueError("standard input can be read only once")  # noqa: TRY301  -- reported like the rest
             _add_argument(data, argument, streams)
         except ValueError as error:
             raise UsageFailed(f'{_PARSE_ERROR}: invalid key/value pair "{argument}": {error}') from error
@@ -93,14 +93,14 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
         return value
     if value.startswith("\ufeff"):
         remedy = "save the text without it."
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="begins with a byte-order mark", instead=remedy))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, problem="begins with a byte-order mark", remedy=remedy))
     if "\x00" in value:
         remedy = "save text as UTF-8; send other data as base64."
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="contains a NUL byte", instead=remedy))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, problem="contains a NUL byte", remedy=remedy))
     # A trailing newline is normal for multiline values, such as PEM and policies, and for OpenSSH public keys.
     if value.endswith("\n") and value.count("\n") == 1 and not _SSH_KEY.match(value):
         remedy = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"
-        streams.print_stderr(_VALUE_WARNING.format(key=key, what="ends with a newline", instead=remedy))
+        streams.print_stderr(_VALUE_WARNING.format(key=key, problem="ends with a newline", remedy=remedy))
     return value
 
 

@@ -49,7 +49,7 @@ def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     suggestion = (
         f"{similar_mounts[0]}{subpath}" if similar_mounts else f"{kv_mounts[0]}{path}" if len(kv_mounts) == 1 else ""
     )
-    reason = f"No engine that this token may use is mounted at {first_segment}/."
+    reason = f"No secrets engine visible to this token is mounted at {first_segment}/."
     if suggestion:
         return f"{reason} Did you mean {suggestion}?"
     return f"{reason} K/V engines are at {', '.join(kv_mounts)}." if kv_mounts else reason
@@ -69,8 +69,8 @@ def find_misplaced_policy_paths(rules: str, mounts: Mapping[str, Body]) -> Itera
         key = path[len(mount) :]
         if isinstance(options, dict) and str(options.get("version")) == "2" and not _can_match_kv_v2(key):
             yield (
-                f'path "{path}" matches nothing: {mount} is a K/V engine of version 2, which has values below '
-                f"{mount}data/ and lists below {mount}metadata/. Did you mean {mount}data/{key}?"
+                f'path "{path}" matches nothing: {mount} is a KV version 2 mount, which serves secrets under '
+                f"{mount}data/ and listings under {mount}metadata/. Did you mean {mount}data/{key}?"
             )
 
 

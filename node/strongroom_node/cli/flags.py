@@ -220,10 +220,10 @@ def _parse_integer(flag: Flag, name: str, text: str) -> int:
 
 LOG_FLAGS: Final = (
     Flag("log-file", "A file to log to, in addition to standard error."),
-    Flag("log-format", '"standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
+    Flag("log-format", 'Log format: "standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
     Flag(
         "log-level",
-        "The least severe messages to log.",
+        "Minimum log level.",
         variable="LOG_LEVEL",
         choices=("trace", "debug", "info", "warn", "error"),
     ),

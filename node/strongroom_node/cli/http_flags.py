@@ -21,24 +21,35 @@ HTTP_FLAGS: Final = (
     _declare_flag("address", "The server's address; defaults to https://127.0.0.1:8200.", "ADDR"),
     _declare_flag("agent-address", "The address of an agent, used instead of the server's.", "AGENT_ADDR"),
     _declare_flag(
-        "ca-cert", "A PEM file with the CA certificate that signed the server's. Wins over -ca-path.", "CACERT"
+        "ca-cert",
+        "A PEM file with the CA certificate used to verify the server. Takes precedence over -ca-path.",
+        "CACERT",
     ),
     _declare_flag("ca-path", "A directory of PEM files with CA certificates.", "CAPATH"),
-    _declare_flag("client-cert", "A PEM file with a client certificate; needs -client-key.", "CLIENT_CERT"),
+    _declare_flag("client-cert", "A PEM file with a client certificate; requires -client-key.", "CLIENT_CERT"),
     _declare_flag("client-key", "A PEM file with the client certificate's private key.", "CLIENT_KEY"),
     _declare_flag("disable-redirects", "Do not follow a redirect.", "DISABLE_REDIRECTS", kind="bool"),
     _declare_flag("header", "A key=value header to send with requests. May be repeated.", kind="key=value"),
     _declare_flag("mfa", "Credentials for the X-Vault-MFA header. May be repeated.", "MFA", kind="strings"),
     _declare_flag("namespace", "The namespace to work in.", "NAMESPACE", aliases=("ns",)),
     _declare_flag("non-interactive", "Never prompt for input.", kind="bool"),
-    _declare_flag("output-curl-string", "Print a curl command that does the request, and do nothing.", kind="bool"),
-    _declare_flag("output-policy", "Print the policy the request needs, and do nothing.", kind="bool"),
+    _declare_flag(
+        "output-curl-string", "Print an equivalent curl command instead of sending the request.", kind="bool"
+    ),
+    _declare_flag("output-policy", "Print the policy that the request requires instead of sending it.", kind="bool"),
     _declare_flag("policy-override", "Override a soft-mandatory Sentinel policy.", kind="bool"),
     _declare_flag("reason", "The reason for a request that needs approval, which the approvers see."),
     _declare_flag("tls-server-name", "The name to expect in the server's certificate.", "TLS_SERVER_NAME"),
-    _declare_flag("tls-skip-verify", "Do not check the server's certificate. Unsafe.", "SKIP_VERIFY", kind="bool"),
-    _declare_flag("unlock-key", "The key that opens a namespace's API lock."),
-    _declare_flag("wait-for-approval", "If the request needs approval, wait for that and then continue.", kind="bool"),
+    _declare_flag(
+        "tls-skip-verify",
+        "Disable verification of the server's TLS certificate. This is insecure.",
+        "SKIP_VERIFY",
+        kind="bool",
+    ),
+    _declare_flag("unlock-key", "The key that unlocks a namespace's API."),
+    _declare_flag(
+        "wait-for-approval", "If the request needs approval, wait until it is approved and then continue.", kind="bool"
+    ),
     _declare_flag("wrap-ttl", 'Wrap the response in a token with this TTL ("30s", "5m").', "WRAP_TTL", kind="string"),
 )
 

@@ -200,7 +200,8 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
 
         if is_namespace_missing(context.resolve_token(), error.__cause__):
             print_note(
-                "\nThe token belongs to a namespace, but the request named none. Set -namespace or VAULT_NAMESPACE."
+                "\nThe token belongs to a namespace, but the request did not specify one."
+                " Set -namespace or VAULT_NAMESPACE."
             )
         print_note(format_explain_hint(program, error.__cause__))
         print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')

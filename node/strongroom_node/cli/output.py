@@ -61,7 +61,7 @@ def print_unrecoverable_output(context: Context, print_output: Callable[[Context
         streams.flush()
     except OutputFailed:
         if streams.stderr.isatty():
-            streams.print_stderr("The output could not be written. It is shown here, and never again:\n")
+            streams.print_stderr("The output could not be written. It is shown below, and cannot be retrieved again:\n")
             print_output(context._replace(streams=streams._replace(stdout=streams.stderr)))
         raise
     return code

@@ -17,7 +17,7 @@ _AGENT = _create_leaf("agent:AGENT", "Start an agent", is_common=True)._replace(
 )
 _APPROVAL = CommandGroup(
     "Approve or deny requests",
-    "Lists, approves and denies the requests that a policy's control group holds back.",
+    "Lists, approves and denies the requests that require control group authorization.",
     {
         "approve": _create_leaf("approval:APPROVE", "Approves a request"),
         "deny": _create_leaf("approval:DENY", "Denies or withdraws a request"),
@@ -75,7 +75,7 @@ _KV = CommandGroup(
         "put": _create_leaf("kv:PUT", "Sets or updates data"),
         "rollback": _create_leaf("kv_versions:ROLLBACK", "Rolls back to an earlier version of data"),
         "undelete": _create_leaf("kv_versions:UNDELETE", "Restores deleted versions"),
-        "undo": _create_leaf("kv_undo:UNDO", "Returns secrets to their state at an earlier time"),
+        "undo": _create_leaf("kv_undo:UNDO", "Reverts secrets to their state at an earlier time"),
     },
 )
 _EVENTS = CommandGroup(
@@ -117,7 +117,7 @@ _AUTOPILOT = CommandGroup(
     {
         "get-config": _create_leaf("autopilot:GET_CONFIG", "Shows the configuration of autopilot"),
         "set-config": _create_leaf("autopilot:SET_CONFIG", "Changes the configuration of autopilot"),
-        "state": _create_leaf("autopilot:STATE", "Shows the cluster as autopilot sees it"),
+        "state": _create_leaf("autopilot:STATE", "Shows the autopilot state of the cluster"),
     },
 )
 _SNAPSHOT = CommandGroup(
@@ -149,13 +149,13 @@ _OPERATOR = CommandGroup(
     {
         "change-seal": _create_leaf("change_seal:CHANGE_SEAL", "Moves an unsealed cluster to another seal"),
         "diagnose": _create_leaf("diagnose:DIAGNOSE", "Checks for problems that prevent a server from starting"),
-        "drill": _create_leaf("drill:DRILL", "Rehearses a failover and measures what clients notice"),
+        "drill": _create_leaf("drill:DRILL", "Rehearses a failover and measures the impact on clients"),
         "generate-root": _create_leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
         "import": _create_leaf("vault_import:IMPORT", "Copies data and configuration from Vault or OpenBao"),
         "init": _create_leaf("init:INIT", "Initializes a server"),
-        "key-status": _create_leaf("keys:KEY_STATUS", "Shows the active encryption key's age and use"),
+        "key-status": _create_leaf("keys:KEY_STATUS", "Shows the status of the active encryption key"),
         "members": _create_leaf("members:MEMBERS", "Lists the nodes of the cluster"),
-        "migrate": _create_leaf("migrate:MIGRATE", "Copies everything from one storage to another"),
+        "migrate": _create_leaf("migrate:MIGRATE", "Migrates data between storage backends"),
         "raft": _RAFT,
         "rekey": _create_leaf("rekey:REKEY", "Generates new unseal keys"),
         "rotate": _create_leaf("keys:ROTATE", "Rotates the underlying encryption key"),
@@ -182,7 +182,7 @@ _PLUGIN = CommandGroup(
     {
         "deregister": _create_leaf("plugin:DEREGISTER", "Removes a plugin from the catalog"),
         "info": _create_leaf("plugin:INFO", "Describes a plugin"),
-        "list": _create_leaf("plugin:LIST", "Lists the plugins of the catalog"),
+        "list": _create_leaf("plugin:LIST", "Lists the plugins in the catalog"),
         "register": _create_leaf("plugin:REGISTER", "Adds a plugin to the catalog"),
         "reload": _create_leaf("plugin:RELOAD", "Reloads mounted plugins"),
         "reload-status": _create_leaf("plugin:RELOAD_STATUS", "Shows the status of a reload"),
@@ -195,7 +195,7 @@ _POLICY = CommandGroup(
         "delete": _create_leaf("policy:DELETE", "Deletes a policy by name"),
         "explain": _create_leaf("policy_explain:EXPLAIN", "Explains why a request is allowed or denied"),
         "fmt": _create_leaf("policy:FMT", "Formats a policy file"),
-        "holders": _create_leaf("policy_who:HOLDERS", "Lists the roles, users and groups that hold a policy"),
+        "holders": _create_leaf("policy_who:HOLDERS", "Lists the roles, users and groups that have a policy"),
         "list": _create_leaf("policy:LIST", "Lists the installed policies"),
         "read": _create_leaf("policy:READ", "Prints a policy"),
         "test": _create_leaf("policy_test:TEST", "Checks policy files against assertions, offline"),
@@ -211,26 +211,28 @@ _USAGE = CommandGroup(
         "callers": _create_leaf("usage:CALLERS", "Lists the callers with the most requests and leases"),
         "growth": _create_leaf("usage:GROWTH", "Shows which tokens, leases and secrets have grown in number"),
         "requests": _create_leaf("usage:REQUESTS", "Shows the requests and denials by minute, hour or day"),
-        "stale": _create_leaf("usage:STALE", "Lists the KV secrets that were not read or written lately"),
+        "stale": _create_leaf("usage:STALE", "Lists the KV secrets that were not read or written recently"),
     },
 )
 _PRINT = CommandGroup(
-    "Print values the command line works with",
+    "Print runtime configuration values",
     "Prints the values that commands would use, from the environment and the token helper.",
-    {"token": _create_leaf("print_token:TOKEN", "Prints the token in use")},
+    {"token": _create_leaf("print_token:TOKEN", "Prints the current token")},
 )
 _REPLICATION = CommandGroup(
     "Replicate to a second site, and fail over",
     "Links a secondary site to a primary, shows their status, and changes their roles.",
     {
         "config": _create_leaf("replication:CONFIG", "Configures reads on a secondary"),
-        "demote": _create_leaf("replication_failover:DEMOTE", "Makes a primary stop accepting writes"),
-        "disable": _create_leaf("replication_link:DISABLE", "Ends replication on a site"),
-        "link": _create_leaf("replication_link:LINK", "Makes a site follow a primary"),
+        "demote": _create_leaf("replication_failover:DEMOTE", "Demotes a primary, so that it stops accepting writes"),
+        "disable": _create_leaf("replication_link:DISABLE", "Disables replication on a site"),
+        "link": _create_leaf("replication_link:LINK", "Sets up replication to a secondary"),
         "lost": _create_leaf("replication:LOST", "Lists the writes that a promotion lost"),
-        "promote": _create_leaf("replication_failover:PROMOTE", "Makes a secondary the primary"),
+        "promote": _create_leaf("replication_failover:PROMOTE", "Promotes a secondary to primary"),
         "status": _create_leaf("replication:STATUS", "Prints a site's role, state and lag"),
-        "switchover": _create_leaf("replication_failover:SWITCHOVER", "Exchanges the roles without losing a write"),
+        "switchover": _create_leaf(
+            "replication_failover:SWITCHOVER", "Swaps the primary and secondary without losing writes"
+        ),
         "unlink": _create_leaf("replication_link:UNLINK", "Revokes a secondary"),
     },
 )
@@ -250,9 +252,9 @@ _SYNC = CommandGroup(
     {
         "add": _create_leaf("sync:ADD", "Starts syncing secrets to a destination"),
         "destination": _SYNC_DESTINATION,
-        "pause": _create_leaf("sync:PAUSE", "Pauses all deliveries"),
+        "pause": _create_leaf("sync:PAUSE", "Pauses sync to all destinations"),
         "remove": _create_leaf("sync:REMOVE", "Stops syncing secrets, and deletes their copies"),
-        "resume": _create_leaf("sync:RESUME", "Resumes the deliveries"),
+        "resume": _create_leaf("sync:RESUME", "Resumes sync to all destinations"),
         "status": _create_leaf("sync:STATUS", "Prints the status of the synced secrets"),
     },
 )
@@ -301,7 +303,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "approval": _APPROVAL,
     "audit": _AUDIT,
     "auth": _AUTH,
-    "debug": _create_leaf("debug:DEBUG", "Record a server's state for a while"),
+    "debug": _create_leaf("debug:DEBUG", "Collect debugging information from a server"),
     "deploy-files": _create_leaf("deploy_files:DEPLOY_FILES", "Write the deployment files and runbooks"),
     "events": _EVENTS,
     "kv": _KV,

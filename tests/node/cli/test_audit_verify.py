@@ -31,7 +31,7 @@ def test_intact_log_is_verified(strongroom, log):
     assert outcome.code == 0
     assert "n1      file/     1        5       5" in outcome.out
     assert "Success! 5 records" in outcome.out
-    assert f"Not in these files: chain {OTHER}" in outcome.err
+    assert f"These files do not include chain {OTHER}" in outcome.err
 
 
 def test_audit_verify_shows_the_progress_of_each_file_on_a_terminal(strongroom, log):

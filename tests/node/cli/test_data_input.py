@@ -51,7 +51,7 @@ def test_invalid_argument_is_a_usage_error(argument: str, stdin: bytes, reason: 
 @pytest.mark.parametrize("arguments", [("user=-", "password=-"), ("a=-", "-"), ("a=-", "b=c", "a=-")])
 def test_stdin_can_be_used_only_once(arguments: tuple[str, ...]) -> None:
     """Otherwise the second value would be stored as an empty string."""
-    with pytest.raises(UsageFailed, match=f'"{arguments[-1]}": standard input can be read once only'):
+    with pytest.raises(UsageFailed, match=f'"{arguments[-1]}": standard input can be read only once'):
         parse_arguments(*arguments, stdin=b"piped")
 
 

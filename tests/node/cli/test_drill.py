@@ -71,7 +71,7 @@ def run_drill(strongroom, *words):
 def test_drill_prints_only_the_plan_without_the_yes_flag(strongroom, vault):
     outcome = strongroom("operator", "drill", "silence", "-seconds=4")
     assert outcome.code == 2
-    assert "the active node, n0 at http://127.0.0.1:1, goes silent for 4 s" in outcome.out
+    assert "the active node, n0 at http://127.0.0.1:1, stops responding for 4 s" in outcome.out
     assert "add -yes" in outcome.out
     assert json.loads(strongroom("operator", "drill", "silence", "-format=json").out)["addresses"] == [vault.address]
     assert "POST sys/drill" not in vault.paths()

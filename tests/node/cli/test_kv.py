@@ -217,7 +217,7 @@ def test_enable_versioning_tunes_the_mount_to_version_2(strongroom, vault: FakeV
 def test_version_flags_are_rejected_on_kv_v1(strongroom, v1: FakeVault, words: list[str]) -> None:
     outcome = strongroom("kv", *words)
     assert (outcome.code, outcome.out) == (1, "")
-    assert outcome.err.startswith("kv/ is a K/V engine of version 1, which is unversioned: ")
+    assert outcome.err.startswith("kv/ is a KV version 1 mount, which is unversioned: ")
     assert v1.paths() == ["GET " + PREFLIGHT + "kv/a"]
 
 
@@ -270,7 +270,7 @@ def test_path_without_a_mount_suggests_the_kv_mounts(
     assert outcome.code == 2
     assert "* preflight capability check returned 403" in outcome.err
     assert (
-        (f"No engine that this token may use is mounted {hint}" in outcome.err)
+        (f"No secrets engine visible to this token is mounted {hint}" in outcome.err)
         if hint
         else "mounted" not in outcome.err
     )

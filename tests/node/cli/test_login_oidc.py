@@ -68,8 +68,8 @@ def test_oidc_login_stores_the_token(strongroom, dev_server: Server, browser: Pa
 @pytest.mark.parametrize(
     ("words", "auth_url", "message"),
     [
-        (["port=none"], None, "cannot listen for the browser"),
-        (["port=99999"], None, "cannot listen for the browser"),
+        (["port=none"], None, "cannot start the callback listener"),
+        (["port=99999"], None, "cannot start the callback listener"),
         (["port=0"], "", "the role does not allow the redirect URI http://localhost:"),
         (["port=0"], "file:///etc/passwd", "the role does not allow the redirect URI"),
     ],

@@ -404,8 +404,8 @@ def test_mismatched_unseal_shares_get_a_hint(strongroom, vault: FakeVault) -> No
     vault.add_response("PUT", "sys/unseal", {"errors": ["all parts must be the same length"]}, status=400)
     outcome = strongroom("operator", "unseal", "a")
     assert outcome.code == 2
-    assert "* all parts must be the same length\n\nThese shares do not combine" in outcome.err
-    assert "start again" in outcome.err.replace("\n", " ")
+    assert "* all parts must be the same length\n\nThese shares do not reconstruct" in outcome.err
+    assert "enter them all again" in outcome.err.replace("\n", " ")
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ def test_policy_path_without_a_kv_v2_prefix_gets_a_warning(
     rules = f'path "{path}" {{\n  capabilities = ["read"]\n}}\n'
     outcome = strongroom("policy", "write", "app", "-", stdin=rules.encode())
     assert (outcome.code, outcome.out) == (0, "Success! Uploaded policy: app\n")
-    warning = f'path "{path}" matches nothing: secret/ is a K/V engine of version 2'
+    warning = f'path "{path}" matches nothing: secret/ is a KV version 2 mount'
     assert (warning in " ".join(outcome.err.split())) == is_misplaced
 
 

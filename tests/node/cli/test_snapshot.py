@@ -74,7 +74,7 @@ def test_restore_describes_the_restored_snapshot(strongroom, vault: FakeVault, t
     path = tmp_path / "backup.snap"
     path.write_bytes(ARCHIVE)
     success_message = (
-        "Success! The snapshot of 2026-01-02T03:04:05Z of the cluster the-name with the index 77 has replaced"
+        "Success! The snapshot taken at 2026-01-02T03:04:05Z from cluster the-name at index 77 has replaced"
     )
     outcome = strongroom(*SNAPSHOT, "restore", str(path))
     assert (outcome.out, outcome.err.startswith(success_message), "sealed" in outcome.err) == ("", True, False)

@@ -89,7 +89,7 @@ def test_no_exec_prints_only_the_credentials(strongroom, vault: FakeVault) -> No
     [
         (("-role=r", "a@127.0.0.1"), '-mode must be "ca" or "otp"'),
         (("-mode=dynamic", "-role=r", "a@127.0.0.1"), "not dynamic"),
-        (("-mode=ca", "a@127.0.0.1"), "-role is needed"),
+        (("-mode=ca", "a@127.0.0.1"), "-role is required"),
         (("-mode=ca", "-role=r", "a@127.0.0.1"), "id_rsa.pub: no such file"),
         (("-mode=ca", "-role=r", "--", "-oProxyCommand=x"), "is not a host"),
         (("-mode=otp", "a@127.0.0.1"), "no role matches 127.0.0.1"),

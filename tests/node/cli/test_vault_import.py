@@ -150,7 +150,7 @@ async def test_import_fails_if_the_target_has_a_stale_copy_of_a_policy_that_now_
     assert (await strongroom("-yes"))[0] == 0
     script_policy(source, RESTRICTED_POLICIES[0])
     code, text = await strongroom("-yes")
-    assert (code, "failed: the target keeps an earlier copy" in text) == (1, True)
+    assert (code, "failed: the target keeps an outdated copy" in text) == (1, True)
     script_policy(target, "# the operator's replacement")
     assert (await strongroom("-yes"))[0] == 0
 
@@ -222,7 +222,7 @@ async def test_no_token_is_sent_if_both_addresses_lead_to_one_cluster(strongroom
 async def test_no_token_is_sent_to_an_address_that_changed_between_rounds(strongroom, source):
     source.script("sys/health", respond_with_health("old"), respond_with_health("old"), respond_with_health("new"))
     code, text = await strongroom("-yes")
-    assert (code, "now leads to another cluster" in text) == (1, True)
+    assert (code, "no longer points to the" in text) == (1, True)
     assert source.requests[-1].target == "/v1/sys/health"
 
 
@@ -322,8 +322,8 @@ async def test_a_kubernetes_configuration_that_may_have_a_reviewer_token_is_not_
 @pytest.mark.parametrize(
     ("flags", "message"),
     [
-        (["-follow"], "-follow needs -yes"),
-        (["-interval=1s"], "-interval needs -follow"),
+        (["-follow"], "-follow requires -yes"),
+        (["-interval=1s"], "-interval requires -follow"),
         (["-from="], "-from is required"),
         (["-from=old:8200"], "http:// or https:// is missing"),
         (["-output-policy"], "does not apply"),

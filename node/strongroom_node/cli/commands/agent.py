@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from strongroom_node.agent.options import AgentOptions
 
 FLAGS: Final = (
-    Flag("check", "Report every error in the configuration and its templates, and start nothing.", kind="bool"),
+    Flag("check", "Validate the configuration and its templates, report all errors, and exit.", kind="bool"),
     Flag("config", "A configuration file, or a directory of .hcl and .json files. May be repeated.", kind="strings"),
     Flag("exit-after-auth", "Exit with 0 once every sink and template is written.", kind="bool"),
     *LOG_FLAGS,

@@ -171,7 +171,7 @@ The configuration logs in with the token that "vault login" stored. Change that 
         Flag(
             "path", "A KV secret, or a path that ends in /* for all secrets below it. May be repeated.", kind="strings"
         ),
-        Flag("type", 'The type of configuration; only "env-template" exists.', choices=("env-template",)),
+        Flag("type", 'The type of configuration; only "env-template" is supported.', choices=("env-template",)),
     ),
     arguments_max=1,
     completes="files",

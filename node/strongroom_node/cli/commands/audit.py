@@ -89,7 +89,7 @@ ENABLE: Final = Command(
 )
 DISABLE: Final = Command(
     "[options] PATH",
-    """Disables an audit device. Values hashed with its salt cannot be compared any more.
+    """Disables an audit device. Values hashed with its salt can no longer be compared.
 
     $ vault audit disable file/""",
     _disable_device,
@@ -100,5 +100,5 @@ LIST: Final = Command(
     "[options]",
     "Lists the enabled audit devices.",
     _list_devices,
-    flags=(FORMAT, Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")),
+    flags=(FORMAT, Flag("detailed", "Print detailed information.", kind="bool", variable="DETAILED")),
 )

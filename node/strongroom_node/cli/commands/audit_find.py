@@ -39,7 +39,7 @@ def _find_entries(context: Context) -> int:
     if report["hidden"]:
         hidden_entries = format_count(report["hidden"], "entry", "entries")
         context.streams.print_stderr(
-            f"WARNING! Skipped {hidden_entries} in the searched folders that this token's policies deny."
+            f"WARNING! Skipped {hidden_entries} under the searched paths: this token's policies deny access."
         )
     return SERVER_ERROR if any(node["error"] for node in nodes) else OK
 

@@ -89,11 +89,11 @@ def _verify_log(context: Context) -> int:
         return SERVER_ERROR if faults else OK
     if rows:
         cells = [[str(value) for value in row.values()] for row in rows]
-        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
+        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Last Anchored"), cells))
     for text in [*faults, *_report_other_chains(context, latest_links)]:
         context.streams.print_stderr(text)
     if not faults:
-        context.streams.print_line(f"\nSuccess! {report.records} records, none changed and none missing.")
+        context.streams.print_line(f"\nSuccess! {report.records} records verified; none were modified or are missing.")
     return SERVER_ERROR if faults else OK
 
 
@@ -103,7 +103,10 @@ def _report_other_chains(context: Context, latest_links: dict[str, dict[str, Any
     reply = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
     for chain, link in (reply.data().get("key_info") or {}).items():
         if chain not in latest_links and (link["node"], link["device"]) in sources:
-            yield f"Not in these files: chain {chain} of the same device, up to record {link['number']}, {link['time']}"
+            yield (
+                f"These files do not include chain {chain} of the same device"
+                f" (up to record {link['number']}, {link['time']})"
+            )
 
 
 VERIFY: Final = Command(
@@ -112,14 +115,14 @@ VERIFY: Final = Command(
 
     $ vault audit verify /var/log/strongroom/audit.log.1 /var/log/strongroom/audit.log
 
-Pass the files of one log in order, the latest last; "-" is standard input. The log may start anywhere, but it
-must extend to the present: if it stops earlier (-archive), truncation cannot be detected. "Known To" is the last
-record that is anchored in the cluster; nodes report theirs every five seconds.""",
+Pass the files of one log in chronological order; "-" is standard input. The log may start at any record, but
+must include the latest one. With -archive it may end earlier, and truncation cannot be detected. "Last Anchored"
+is the last record whose hash is stored in the cluster; each node stores its latest hash every five seconds.""",
     _verify_log,
     flags=(
         FORMAT,
-        Flag("archive", "The files are an old part of the log.", kind="bool"),
-        Flag("prefix", "The device's prefix option."),
+        Flag("archive", "The files are archived, so they need not include the latest records.", kind="bool"),
+        Flag("prefix", "The value of the audit device's prefix option."),
     ),
     arguments_min=1,
     arguments_max=MANY,

@@ -14,7 +14,7 @@ LOCKOUT_FLAGS: Final = (
     Flag("user-lockout-threshold", "Failed logins before a user is locked out.", kind="uint"),
     Flag("user-lockout-duration", "How long a user is locked out.", kind="duration"),
     Flag("user-lockout-counter-reset-duration", "Time after which the failed login counter is reset.", kind="duration"),
-    Flag("user-lockout-disable", "Never lock users out.", kind="bool"),
+    Flag("user-lockout-disable", "Disable user lockout.", kind="bool"),
 )
 
 ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(

@@ -26,7 +26,7 @@ def _run_auth_help(context: Context) -> int:
 
 HELP: Final = Command(
     "[options] TYPE | PATH",
-    """Shows how to log in with a method, given its type or where it is mounted.
+    """Shows how to log in with a method, given its type or mount path.
 
     $ vault auth help userpass""",
     _run_auth_help,

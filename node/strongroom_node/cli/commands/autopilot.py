@@ -138,7 +138,7 @@ SET_CONFIG: Final = Command(
         ),
         Flag(
             "disable-upgrade-migration",
-            "Autopilot never migrates between versions.",
+            "Autopilot does not perform upgrade migrations.",
             kind="*bool",
             placeholder="ignored",
         ),
@@ -148,7 +148,7 @@ SET_CONFIG: Final = Command(
             kind="duration",
         ),
         Flag("max-trailing-logs", "Maximum number of log entries that a healthy server may lag behind.", kind="uint"),
-        Flag("min-quorum", "Below this many servers, dead ones are not removed.", kind="uint"),
+        Flag("min-quorum", "Minimum number of servers; dead servers are not removed below it.", kind="uint"),
         Flag(
             "server-stabilization-time", "How long a server must be healthy before it becomes a voter.", kind="duration"
         ),

@@ -15,8 +15,8 @@ from strongroom_node.cli.output import print_value, print_warnings
 _INIT_PATH: Final = "sys/seal-change/init"
 _NOT_STARTED_MESSAGE: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
 _COMPLETE_MESSAGE: Final = (
-    "Success! The seal is changed. Save a snapshot now: earlier ones open only with the old seal. Then remove the old "
-    "seal's stanza from the configuration."
+    "Success! The seal was changed. Save a snapshot now: earlier snapshots can be decrypted only with the old seal."
+    " Then remove the old seal's stanza from the configuration."
 )
 
 
@@ -75,8 +75,8 @@ def _print_status(context: Context, response: Response) -> int:
 CHANGE_SEAL: Final = Command(
     "[options] [KEY]",
     """Moves an unsealed cluster to another seal without a restart, even if the old seal's KMS
-is gone. First put the new seal into the configuration file of every node and reload
-them. Each step needs a token with sudo on sys/seal-change/*.
+is unavailable. First add the new seal to the configuration file of every node and
+reload the nodes. Each step needs a token with sudo on sys/seal-change/*.
 
     $ vault operator change-seal -init
 
@@ -90,7 +90,7 @@ seal). It is prompted for unless it is an argument; "-" reads it from standard i
         Flag("cancel", "Cancel the seal change in progress.", kind="bool"),
         Flag("init", "Check the new seal on every node and start the change.", kind="bool"),
         Flag("nonce", "The nonce that -init printed. Required if the key is an argument."),
-        Flag("skip-nodes", "With -init: ids of standby nodes that are down or sealed, with commas.", kind="strings"),
+        Flag("skip-nodes", "With -init: comma-separated IDs of standby nodes that are down or sealed.", kind="strings"),
         Flag("status", "Show the new seal and the progress.", kind="bool"),
     ),
     arguments_max=1,

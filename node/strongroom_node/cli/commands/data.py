@@ -162,7 +162,9 @@ def _unwrap_response(context: Context) -> int:
 
 
 SNAPSHOT_ID: Final = Flag(
-    "snapshot-id", "Single paths cannot be read from a snapshot; restore the whole snapshot.", placeholder="unsupported"
+    "snapshot-id",
+    "Individual paths cannot be read from a snapshot; restore the whole snapshot.",
+    placeholder="unsupported",
 )
 READ: Final = Command(
     "[options] PATH [K=V...]",
@@ -180,7 +182,7 @@ WRITE: Final = Command(
     """Writes data to a path. The effect depends on the engine mounted there.
 
 A value that begins with "@" is read from a file, "-" from standard input. "@file.json"
-and "-" alone are JSON objects. A backslash keeps a leading "@" as it is.
+and "-" alone are JSON objects. Escape a literal leading "@" with a backslash.
 
     $ vault write cubbyhole/notes text=hello
     $ vault write transit/keys/orders -f

@@ -184,7 +184,7 @@ DEBUG: Final = Command(
     $ vault debug -duration=10s -interval=2s""",
     _run_debug,
     flags=(
-        Flag("compress", "Pack the bundle.", kind="bool", default="true"),
+        Flag("compress", "Compress the bundle into an archive.", kind="bool", default="true"),
         Flag("duration", "How long to collect data.", kind="duration", default="2m"),
         Flag("interval", "Polling interval.", kind="duration", default="30s"),
         Flag("log-format", "Format of the captured log.", default="standard", choices=FORMATS),

@@ -31,7 +31,7 @@ def _run_diagnose(context: Context) -> int:
     for name in skipped_checks:
         if name not in diagnosis.CHECKS and name != "initialize":
             context.streams.print_stderr(
-                f'No check is called "{name}", so it is ignored. Checks: {", ".join(diagnosis.CHECKS)}'
+                f'Ignoring unknown check "{name}". Valid checks: {", ".join(diagnosis.CHECKS)}'
             )
     with show_long_wait(context.streams.stderr, "Running the checks"):
         findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped_checks)
@@ -53,8 +53,8 @@ def _print_findings(context: Context, findings: list[Any]) -> None:
 DIAGNOSE: Final = Command(
     "-config=PATH",
     """Reads a server's configuration and checks for problems that would prevent it from starting or
-serving well: addresses, certificates, directories, limits and the seal. Each finding has a remedy.
-Run it as the user of the server.
+operating correctly: addresses, certificates, directories, limits and the seal. Each finding suggests
+a fix. Run the command as the OS user that runs the server.
 
     $ vault operator diagnose -config=/etc/vault/vault.hcl
 

@@ -40,24 +40,24 @@ path "strongroom-drill/*" {
   capabilities = ["create", "read"]
 }"""
 
-HELP: Final = """Rehearses a failover on a running cluster, and measures what clients notice.
+HELP: Final = """Rehearses a failover on a running cluster, and measures the impact on clients.
 The command sends 20 reads and 20 writes a second to a temporary mount, fails
 the active node, and then reads every acknowledged write back. KIND is one of:
 
   step-down   The active node transfers leadership, as in a planned restart.
   silence     The active node stops responding to the cluster for -seconds, as
-              a frozen host would, and then resumes on its own timer.
+              a frozen host would, and then resumes automatically.
 
-The failover is real, and other clients notice it too. Without -yes, the
+The failover is real, and affects other clients too. Without -yes, the
 command only prints its plan:
 
     $ vault operator drill step-down
     $ vault operator drill silence -seconds=5 -max-gap=2s -yes
 
-A drill is rejected if the cluster cannot lose its active node, during a
-snapshot restore, and within a minute of the last drill. It stops if another
-node fails. If this command is killed, the cluster ends the drill and removes
-the mount by itself. -output-policy prints the policy that the token needs.
+A drill is rejected if the cluster cannot tolerate the loss of its active node,
+during a snapshot restore, and within a minute of the last drill. It is aborted
+if another node fails. If this command is killed, the cluster ends the drill
+and removes the mount. -output-policy prints the policy that the token needs.
 
 The exit code is:
 
@@ -161,14 +161,14 @@ def _choose_clients(context: Context, client: SyncClient, request: Body, status:
     addresses = find_reachable_standbys(client, *nodes)
     if not addresses:
         raise CommandFailed(
-            f"{client.settings.address} is the node that would go silent, and no standby is reachable from here at its"
-            " api_addr. Pass the address of a standby or a load balancer with -via."
+            f"{client.settings.address} is the node that the drill would isolate, and no standby is reachable"
+            " from here at its api_addr. Pass the address of a standby or a load balancer with -via."
         )
     return [client.with_settings(address=address) for address in addresses]
 
 
 def _format_plan(plan: Body) -> str:
-    fault = f"goes silent for {plan['seconds']} s" if plan["kind"] == "silence" else "steps down"
+    fault = f"stops responding for {plan['seconds']} s" if plan["kind"] == "silence" else "steps down"
     return (
         f"fault   the active node, {plan['node']} at {plan['node_address']}, {fault}\n"
         f"load    on the temporary mount {plan['mount']}, through {', '.join(plan['addresses'])}\n"
@@ -197,7 +197,9 @@ def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: LoadGene
     resume_time = fault_time + drill["seconds"]
     settle_time = resume_time + SETTLE_SECONDS
     while (now := time.monotonic()) < resume_time + RECOVERY_SECONDS_MAX:
-        phase = "Warming up" if now < fault_time else "Active node is silent" if now < resume_time else "Recovering"
+        phase = (
+            "Warming up" if now < fault_time else "Active node is not responding" if now < resume_time else "Recovering"
+        )
         progress.show_bar(phase, (now - load.start_time) / (settle_time - load.start_time))
         if not load.acknowledged and any(sample.failure == "403" for sample in load.writes):
             raise CommandFailed(f"Drill cancelled: the token cannot write to the mount. It needs:\n\n{POLICY}")
@@ -236,12 +238,22 @@ DRILL: Final = Command(
     _run_drill,
     flags=(
         FORMAT,
-        Flag("max-gap", "Fail if no read, or no write, succeeds for longer than this.", kind="duration", default="5s"),
-        Flag("seconds", f"Length of a silence, from 1 to {SILENCE_SECONDS_MAX}.", kind="int", default="5"),
+        Flag(
+            "max-gap",
+            "Fail if reads or writes are unavailable for longer than this duration.",
+            kind="duration",
+            default="5s",
+        ),
+        Flag(
+            "seconds",
+            f"Duration of a silence drill in seconds, from 1 to {SILENCE_SECONDS_MAX}.",
+            kind="int",
+            default="5",
+        ),
         Flag(
             "via",
             "Send the load through this address. May be repeated. The default is the server's address, or the "
-            "standbys if that address is the node that goes silent.",
+            "standbys if that address is the node that the drill isolates.",
             kind="strings",
         ),
         Flag("yes", "Run the drill instead of only printing the plan.", kind="bool"),

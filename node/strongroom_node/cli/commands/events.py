@@ -134,16 +134,16 @@ def _subscribe(context: Context) -> int:
 
 SUBSCRIBE: Final = Command(
     "[options] TYPE",
-    "Prints the events of a type, in which * matches any characters, as one line of JSON each, until interrupted.\n"
-    "After a disconnect it resumes without missing or repeating an event, or else fails.\n"
-    "It prints only the events on whose paths the token has list and subscribe, with their type in\n"
-    "subscribe_event_types.",
+    """Subscribes to events of the given type, and prints each as one line of JSON until interrupted. TYPE may
+contain * as a wildcard. After a disconnect, the command resumes without missing or repeating an event,
+and fails if that is not possible. An event is printed only if the token has the list and subscribe
+capabilities on its path, and subscribe_event_types includes its type.""",
     _subscribe,
     arguments_min=1,
     arguments_max=1,
     flags=(
         Flag("after", "Start after the event with this id, instead of with the next event."),
         Flag("filter", "Boolean expression that selects events, such as 'data_path == secret/data/app'."),
-        Flag("namespaces", "Descendant namespace to include, in which * matches any characters.", kind="strings"),
+        Flag("namespaces", "Descendant namespace to include; may contain * as a wildcard.", kind="strings"),
     ),
 )

@@ -186,14 +186,14 @@ def _select_optional_rows(status: Body) -> list[tuple[str, str]]:
 
 
 _OPTIONS: Final = (
-    Flag("cancel", "Stop the generation in progress.", kind="bool"),
+    Flag("cancel", "Cancel the root token generation in progress.", kind="bool"),
     Flag("decode", 'Decode this encoded token with -otp; "-" reads it from standard input.'),
     Flag("dr-token", "Generate a DR operation token on a secondary, instead of a root token.", kind="bool"),
     Flag("generate-otp", "Generate a one-time password for -init.", kind="bool"),
-    Flag("init", "Start a generation.", kind="bool"),
+    Flag("init", "Start a root token generation.", kind="bool"),
     Flag("nonce", "Nonce of the attempt, which every key holder must provide."),
-    Flag("otp", "The one-time password that hides the token."),
-    Flag("pgp-key", "A file with a public key to encrypt the token with, instead of -otp."),
+    Flag("otp", "The one-time password used to encode and decode the token."),
+    Flag("pgp-key", "A file with a PGP public key to encrypt the token with, instead of -otp."),
     Flag("recovery-token", "Generate a token for recovery mode.", kind="bool"),
     Flag("status", "Show the progress of the attempt.", kind="bool"),
 )

@@ -176,11 +176,11 @@ With an auto-unseal seal the shares are recovery keys.
         ),
         Flag(
             "pgp-keys",
-            "Files with public keys to encrypt the unseal keys with, one for each share, with commas.",
+            "Comma-separated list of PGP public key files, one per share, used to encrypt the unseal keys.",
             kind="strings",
             section=_COMMON_SECTION,
         ),
-        Flag("root-token-pgp-key", "A file with a public key to encrypt the root token with.", section=_COMMON_SECTION),
+        Flag("root-token-pgp-key", "A PGP public key file used to encrypt the root token.", section=_COMMON_SECTION),
         Flag(
             "status",
             "Only report whether the server is initialized: exit code 0 or 2.",
@@ -203,7 +203,7 @@ With an auto-unseal seal the shares are recovery keys.
         ),
         Flag(
             "recovery-pgp-keys",
-            "Files with public keys to encrypt the recovery keys with.",
+            "Comma-separated list of PGP public key files, one per share, used to encrypt the recovery keys.",
             kind="strings",
             section=_RECOVERY_SECTION,
         ),

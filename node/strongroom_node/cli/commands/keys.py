@@ -53,7 +53,10 @@ def _rotate_key(context: Context) -> int:
 
 
 KEY_STATUS: Final = Command(
-    "[options]", "Shows the age and use of the key that encrypts data.", _show_key_status, flags=(FORMAT,)
+    "[options]",
+    "Shows the term, install time and encryption count of the active encryption key.",
+    _show_key_status,
+    flags=(FORMAT,),
 )
 ROTATE: Final = Command(
     "[options]",

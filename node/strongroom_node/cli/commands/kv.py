@@ -241,7 +241,7 @@ PUT: Final = Command(
         *OUTPUT,
         Flag(
             "cas",
-            "Write only if this is the current version; 0 for a key that must not exist yet.",
+            "Check-and-set: write only if this is the current version; 0 if the key must not exist.",
             kind="int",
             default="-1",
             section=_SECTION,
@@ -262,10 +262,10 @@ PATCH: Final = Command(
     _patch_secret,
     flags=(
         *OUTPUT,
-        Flag("cas", "Write only if this is the current version.", kind="int", section=_SECTION),
+        Flag("cas", "Check-and-set: write only if this is the current version.", kind="int", section=_SECTION),
         Flag(
             "method",
-            '"patch" for an HTTP PATCH, "rw" to read, merge here and write. Without it, "patch" and then "rw".',
+            '"patch" for an HTTP PATCH, or "rw" for read-modify-write. By default, "patch" with "rw" as a fallback.',
             choices=("patch", "rw"),
             section=_SECTION,
         ),

@@ -21,7 +21,7 @@ def _find_secrets(context: Context) -> int:
     path = prepend_mount(context, flags.get_string("path"))
     query = {"text": " ".join(context.arguments), "path": path, "where": flags.get_pairs("where")}
     if not any(query.values()):
-        raise UsageFailed("Nothing to search for: give a word, -where or -path")
+        raise UsageFailed("Nothing to search for: specify a word, -where or -path")
     results, is_truncated = _fetch_results(context, query, flags.get_int("limit"))
     if context.format != "table":
         print_value(context, results)
@@ -30,8 +30,8 @@ def _find_secrets(context: Context) -> int:
     if is_truncated:
         context.streams.print_stderr(f"Stopped after {format_count(len(results), 'result')}. Use -limit=0 to see all.")
     if not results:
-        hint = "\nWrite -path without data/ or metadata/." if {"data", "metadata"} & {*path.split("/")[1:]} else ""
-        raise CommandFailed(f"No secret that this token may see matches{hint}")
+        hint = "\nSpecify -path without data/ or metadata/." if {"data", "metadata"} & {*path.split("/")[1:]} else ""
+        raise CommandFailed(f"No matching secrets are visible to this token{hint}")
     return OK
 
 
@@ -59,7 +59,7 @@ def _format_result(result: dict[str, Any]) -> list[str]:
 
 FIND: Final = Command(
     "[options] [WORD...]",
-    """Finds the secrets whose path contains all the words, in any case, in every KV mount.
+    """Finds the secrets whose path contains all the words, ignoring case, in every KV mount.
 A "*" in a word matches any text. It shows the secrets whose folder the token may list,
 and never searches values. The exit code is 2 if nothing matches.
 
@@ -72,7 +72,7 @@ and never searches values. The exit code is 2 if nothing matches.
         Flag("mount", "Search only this mount; -path is then a folder in it."),
         Flag("limit", "Maximum number of results; 0 for all.", kind="uint", default="1000"),
         Flag("path", "Search only this mount or folder."),
-        Flag("where", "KEY=VALUE that the custom metadata must contain. Can be repeated.", kind="key=value"),
+        Flag("where", "KEY=VALUE that the custom metadata must contain. May be repeated.", kind="key=value"),
     ),
     arguments_max=MANY,
 )

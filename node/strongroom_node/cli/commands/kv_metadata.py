@@ -16,7 +16,7 @@ from strongroom_node.cli.output import print_secret, print_value, print_warnings
 
 _SECTION: Final = "Common Options"
 SETTING_FLAGS: Final = (
-    Flag("cas-required", "Whether every write must carry the version it replaces.", kind="*bool", section=_SECTION),
+    Flag("cas-required", "Require the cas parameter on every write.", kind="*bool", section=_SECTION),
     Flag("custom-metadata", "Custom metadata as key=value. May be repeated.", kind="key=value", section=_SECTION),
     Flag("delete-version-after", "Time after which a version is deleted.", kind="duration", section=_SECTION),
     Flag("max-versions", "Maximum number of versions to retain.", kind="int", section=_SECTION),

@@ -26,7 +26,7 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     if is_table:
         context.streams.print_line(escape_controls(f"Plan: {verb} {_describe_transfer(plan)}."))
         if plan["already_copied"]:
-            context.streams.print_line(f"Copied earlier: {format_count(plan['already_copied'], 'secret')}.")
+            context.streams.print_line(f"Already copied: {format_count(plan['already_copied'], 'secret')}.")
         for line in _describe_policies(plan["policies"]):
             context.streams.print_line(escape_controls(line))
     result = {**plan, **_run_batches(context, phase, body, plan["secrets"])} if is_confirmed else plan
@@ -37,7 +37,7 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     elif is_confirmed:
         context.streams.print_line(escape_controls(f"Success! {past_tense} {_describe_transfer(result)}."))
     elif plan["secrets"]:
-        context.streams.print_line("To do it, repeat the command with -yes.")
+        context.streams.print_line("To apply the plan, run the command again with -yes.")
     return PENDING if plan["secrets"] and not is_confirmed else OK
 
 
@@ -54,7 +54,7 @@ def _run_batches(context: Context, phase: str, body: dict[str, Any], total: int)
             except CommandFailed as error:
                 if not cursor:
                     raise
-                hint = f"{counts['secrets']:,} of {total:,} secrets are done. Repeat the command to continue."
+                hint = f"{counts['secrets']:,} of {total:,} secrets were processed. Run the command again to resume."
                 raise CommandFailed(f"{error}\n\n{hint}") from error
             counts = {name: count + data[name] for name, count in counts.items()}
             cursor = data["next"]
@@ -70,7 +70,9 @@ def _describe_transfer(data: dict[str, Any]) -> str:
 
 def _describe_policies(policies: list[dict[str, Any]] | None) -> list[str]:
     if policies is None:
-        return ["Policies were not compared: the token may not use `policy who`, or the folder is too large."]
+        return [
+            "Policies were not compared: the token is not permitted to use `policy who`, or the folder is too large."
+        ]
     return [
         f'Policy "{policy["name"]}" will {phrase} to read {format_count(policy[field], "secret")}.'
         for field, phrase in (("gains", "be able"), ("losses", "no longer be able"))
@@ -83,16 +85,16 @@ def _declare_command(verb: str, text: str) -> Command:
     return Command(
         "[options] SOURCE DESTINATION",
         f"""{text}
-The path of a folder ends with a slash. If a secret is denied or its destination exists,
-nothing changes. Without -yes, the command prints its plan and exits with 2. -mount
-applies to both paths.
+The path of a folder ends with a slash. If access to any secret is denied, or its
+destination exists, nothing is changed. Without -yes, the command prints its plan and
+exits with 2. -mount applies to both paths.
 
     $ vault kv {verb} -yes secret/team/ secret/shop/""",
         partial(_transfer_secrets, is_copy=verb == "copy"),
         flags=(
             FORMAT,
             MOUNT,
-            Flag("batched", "Use several transactions, for a large folder. Repeat the command to resume.", kind="bool"),
+            Flag("batched", "Split a large folder across transactions. Rerun the command to resume.", kind="bool"),
             Flag("yes", f"{verb.capitalize()} the secrets after printing the plan.", kind="bool"),
         ),
         arguments_min=2,
@@ -101,8 +103,8 @@ applies to both paths.
 
 
 MOVE: Final = _declare_command(
-    "move", "Moves a KV v2 secret or folder with all versions, atomically, also to another mount."
+    "move", "Atomically moves a KV v2 secret or folder with all versions, within or between mounts."
 )
 COPY: Final = _declare_command(
-    "copy", "Copies a KV v2 secret or folder with all versions, atomically, also to another mount."
+    "copy", "Atomically copies a KV v2 secret or folder with all versions, within or between mounts."
 )

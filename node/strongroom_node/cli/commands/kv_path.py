@@ -10,7 +10,8 @@ from strongroom_node.cli.flags import Flag
 
 MOUNT: Final = Flag(
     "mount",
-    "Where the engine is mounted; the argument is then the key's name. Without it the argument is both, mount first.",
+    "Mount path of the KV engine. If set, the argument is the path of the secret within that mount;"
+    " otherwise, it starts with the mount path.",
     section="Common Options",
 )
 
@@ -35,7 +36,7 @@ class KVPath(NamedTuple):
         """Raise UsageFailed on KV version 1, where an operation meant for one version would affect the only copy."""
         if self.version != 2:
             raise UsageFailed(
-                f"{self.mount}/ is a K/V engine of version 1, which is unversioned: -{flag} does not apply. "
+                f"{self.mount}/ is a KV version 1 mount, which is unversioned: -{flag} does not apply. "
                 "Nothing was changed."
             )
 

@@ -31,7 +31,7 @@ def _undo_changes(context: Context) -> int:
     path = prepend_mount(context, context.arguments[0])
     fields = {"path": path, "to": parse_time_flag(flags, "to"), "partial": flags.get_bool("partial")}
     if not fields["to"] and not flags.get_string("from"):
-        raise UsageFailed("Give a time with -to, a snapshot with -from, or both")
+        raise UsageFailed("Specify a time with -to, a snapshot with -from, or both")
     with ProgressLine(context.streams.stderr) as progress:
         progress.show_wait("Planning")
         plan, warnings = _send_request(context, {**fields, "dry_run": True}, progress)
@@ -47,8 +47,10 @@ def _undo_changes(context: Context) -> int:
             context, {name: value for name, value in result.items() if name != "next"} | {"applied": is_applied}
         )
     if is_blocked:
-        reason = "some secrets cannot return" if plan["problems"] else "the changes exceed one transaction"
-        raise CommandFailed(f"Nothing was changed, because {reason}. To change what can be changed, add -partial.")
+        reason = "some secrets cannot be reverted" if plan["problems"] else "the changes do not fit in one transaction"
+        raise CommandFailed(
+            f"Nothing was changed, because {reason}. To apply as many changes as possible, add -partial."
+        )
     if is_table:
         context.streams.print_line(_format_conclusion(result, is_applied=is_applied))
     return PENDING if plan["changes"] and not is_applied else OK
@@ -82,7 +84,9 @@ def _send_request(
         client = SyncClient(client.settings._replace(namespace=""), client.token, is_dry_run=client.is_dry_run)
     try:
         with open(path, "rb") as file:  # noqa: PTH123
-            upload: Any = file if progress is None else track_upload(file, progress, "The server is reading")
+            upload: Any = (
+                file if progress is None else track_upload(file, progress, "The server is reading the snapshot")
+            )
             with client.open(
                 "PUT", "sys/undo/snapshot", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
             ) as reply:
@@ -103,7 +107,7 @@ def _print_plan(context: Context, plan: dict[str, Any]) -> None:
     rows += [[problem["path"], f"PROBLEM: {problem['message']}"] for problem in plan["problems"]]
     if not rows:
         return
-    context.streams.print_line(escape_controls(f"Plan: return {plan['path']} to {plan['to']}.") + "\n")
+    context.streams.print_line(escape_controls(f"Plan: revert {plan['path']} to {plan['to']}.") + "\n")
     context.streams.print_table(("Path", "Change"), [list(map(escape_controls, row)) for row in sorted(rows)])
     for count, noun in ((plan["remaining"], "change"), (plan["problem_count"] - len(plan["problems"]), "problem")):
         if count:
@@ -126,7 +130,7 @@ def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
     if is_applied:
         return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped_note}"
     return (
-        "To do it, repeat the command with -yes."
+        "To apply the plan, run the command again with -yes."
         if result["changes"]
         else f"Nothing to change.{skipped_note}\n{_MOVE_HINT}"
     )
@@ -134,7 +138,7 @@ def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
 
 UNDO: Final = Command(
     "[options] PATH",
-    """Returns a KV v2 secret, or a folder with its trailing slash, to an earlier state. It writes
+    """Reverts a KV v2 secret, or a folder (with a trailing slash), to an earlier state. It writes
 old values as new versions, undeletes versions, restores secrets from the trash, and
 soft-deletes newer secrets. It never prints a value.
 Without -yes, the command prints its plan and exits with 2.
@@ -145,9 +149,9 @@ Without -yes, the command prints its plan and exits with 2.
     flags=(
         FORMAT,
         MOUNT,
-        Flag("from", "A snapshot file to return to. With -to, it supplies only what the history lacks."),
-        Flag("partial", "Skip the secrets that have problems, and use as many transactions as needed.", kind="bool"),
-        Flag("to", "The time to return to: RFC 3339, a local time such as 14:00, or a duration before now."),
+        Flag("from", "A snapshot file to revert to. With -to, it is used only for data missing from the history."),
+        Flag("partial", "Skip secrets that cannot be reverted, and use multiple transactions if needed.", kind="bool"),
+        Flag("to", "The time to revert to: RFC 3339, a local time such as 14:00, or a duration before now."),
         Flag("yes", "Make the changes after printing the plan.", kind="bool"),
     ),
     arguments_min=1,

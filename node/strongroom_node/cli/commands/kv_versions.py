@@ -135,14 +135,14 @@ ROLLBACK: Final = Command(
 
     $ vault kv rollback -mount=secret -version=2 app""",
     _roll_back_secret,
-    flags=(FORMAT, MOUNT, Flag("version", "The version to go back to.", kind="int", section="Common Options")),
+    flags=(FORMAT, MOUNT, Flag("version", "The version to roll back to.", kind="int", section="Common Options")),
     arguments_min=1,
     arguments_max=1,
     completes="paths",
 )
 ENABLE_VERSIONING: Final = Command(
     "[options] MOUNT",
-    """Turns a key-value engine without versions into one with versions.
+    """Enables versioning on a KV version 1 mount, which upgrades it to version 2.
 
     $ vault kv enable-versioning secret""",
     _enable_versioning,

@@ -82,7 +82,7 @@ RENEW: Final = Command(
 )
 REVOKE: Final = Command(
     "[options] ID",
-    """Revokes a lease and its secret, or with -prefix every one below a path.
+    """Revokes a lease and its secret, or with -prefix all leases under a path.
 
     $ vault lease revoke database/creds/readonly/2f6a614c...
     $ vault lease revoke -prefix database/creds""",

@@ -45,7 +45,7 @@ def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator
 def _report_hidden(context: Context, count: int) -> None:
     if count:
         context.streams.print_stderr(
-            f"WARNING! Skipped {format_count(count, 'lease')} that this token's policies deny."
+            f"WARNING! Skipped {format_count(count, 'lease')}: this token's policies deny access."
         )
 
 
@@ -67,7 +67,7 @@ def _fetch_owners(context: Context) -> list[dict[str, Any]]:
 def _parse_owner_id(context: Context) -> str:
     owner_id = context.arguments[0]
     if not (owner_id.isascii() and owner_id.isalnum()):
-        raise UsageFailed(f'Invalid owner ID. "{context.program} lease owners" lists them')
+        raise UsageFailed(f'Invalid owner ID. To list the owners, run "{context.program} lease owners"')
     return owner_id
 
 
@@ -78,7 +78,7 @@ def _list_owners(context: Context) -> int:
     if context.format != "table":
         return print_value(context, owners)
     if not owners:
-        context.streams.print_line("There are no leases that this token may see.")
+        context.streams.print_line("No leases are visible to this token.")
         return OK
     rows = [
         [owner["id"], format_owner_name(owner), *(f"{owner[name]:,}" for name in _COUNT_COLUMNS.values())]
@@ -150,7 +150,7 @@ def _print_plan(context: Context, owner_id: str, *, keeps_tokens: bool) -> int:
     tokens = "" if keeps_tokens else f"{format_count(owner['tokens'], 'token')} with all child tokens, and "
     secrets = format_count(owner["secrets"], "secret")
     context.streams.print_line(f"This would revoke {tokens}{secrets} of {format_owner_name(owner)}.")
-    context.streams.print_line("To do it, repeat the command with -yes.")
+    context.streams.print_line("To apply the plan, run the command again with -yes.")
     return PENDING
 
 
@@ -167,7 +167,7 @@ owner's ID, lists that owner's leases. Needs sudo on sys/leases/owners.
 REVOKE_OWNER: Final = Command(
     "[options] ID",
     """Revokes the tokens and leased secrets of one application. Without -yes, it prints what
-it would revoke and exits with 2. It also exits with 2 if a deny made it skip a lease.
+it would revoke and exits with 2. It also exits with 2 if a policy denied access to a lease.
 The application can still log in again.
 
     $ vault lease revoke-owner -yes 3f1c9a7be0d24c55""",

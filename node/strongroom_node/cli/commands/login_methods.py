@@ -206,14 +206,14 @@ Configuration:
 Configuration:
 
   aws_access_key_id=<string>, aws_secret_access_key=<string>, aws_security_token=<string>
-      The principal's keys; by default, those of the environment, of AWS' files
-      or of the instance.
+      The principal's keys; by default, read from the environment, the shared
+      credentials files or the instance metadata.
 
   header_value=<string>
-      The server's name, if it requires X-Vault-AWS-IAM-Server-ID.
+      The value of the X-Vault-AWS-IAM-Server-ID header, if the server requires it.
 
   region=<string>
-      The region of STS to sign for; us-east-1 by default.
+      The STS region to sign the request for; us-east-1 by default.
 
   role=<string>
       The role to use; by default, the one with the principal's name.""",
@@ -289,26 +289,26 @@ Configuration:
         _log_in_with_approle,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
-  Logs a machine in with a role.
+  Logs in with an AppRole role ID and secret ID.
 
 Configuration:
 
   role_id=<string>
-      The role's identifier.
+      The role ID.
 
   secret_id=<string>
-      The role's secret, if it needs one.""",
+      The secret ID, if the role requires one.""",
     ),
     "jwt": LoginMethod(
         _log_in_with_jwt,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
-  Logs in with a signed token of another system.
+  Logs in with a JWT from an external identity provider.
 
 Configuration:
 
   jwt=<string>
-      The signed token.
+      The signed JWT.
 
   role=<string>
       The role to use.""",
@@ -317,7 +317,7 @@ Configuration:
         _log_in_with_oidc,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
-  Logs in at an OpenID provider, in a browser. The provider redirects the
+  Logs in through an OIDC provider in a browser. The provider redirects the
   browser to a listener that the command starts on this machine.
 
       $ {program} login -method={type} role=people
@@ -328,27 +328,27 @@ Configuration:
       The role to use; the mount's default role if omitted.
 
   callbackmode=<client|direct|device>
-      The role's callback_mode; client unless given. With direct or device,
+      The role's callback_mode; client by default. With direct or device,
       the browser may be on another machine, as in an SSH session.
 
   port=<int>
-      Where to listen; 8250 unless given.
+      The port of the callback listener; 8250 by default.
 
   listenaddress=<string>
-      The address to listen at; localhost unless given.
+      The address of the callback listener; localhost by default.
 
   callbackhost=<string>, callbackport=<int>, callbackmethod=<http|https>
-      Where the browser finds this machine, if not at localhost and port.
-      With callbackmode=direct, where it finds the server.
+      The host, port and scheme of the redirect URI; by default localhost and
+      the listener's port. With callbackmode=direct, they refer to the server.
 
   skip_browser=<bool>
-      Show the address, and open no browser.""",
+      Print the login URL instead of opening a browser.""",
     ),
     "kubernetes": LoginMethod(
         _log_in_with_jwt,
         """Usage: {program} login -method={type} [CONFIG K=V...]
 
-  Logs in with a service account's token.
+  Logs in with a Kubernetes service account token.
 
 Configuration:
 

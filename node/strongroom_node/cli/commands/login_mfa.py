@@ -10,10 +10,10 @@ from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.streams import NotTerminal
 
 MFA_REQUIRED_NOTICE: Final = (
-    "The login needs a second factor before there is a token. Send mfa_request_id with a passcode for one method of "
+    "This login requires MFA before a token is issued. Send mfa_request_id with a passcode for one method of "
     "each constraint to sys/mfa/validate."
 )
-_PUSH_SENT_NOTICE: Final = "A confirmation request was sent: approve it on your device."
+_PUSH_SENT_NOTICE: Final = "A push notification was sent: approve it on your device."
 
 
 def complete_mfa(

@@ -123,7 +123,7 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
             (values.get("listenaddress") or "localhost", int(values.get("port") or DEFAULT_PORT))
         )
     except (OSError, ValueError, OverflowError) as error:
-        raise LoginFailed(f"cannot listen for the browser: {error}") from error
+        raise LoginFailed(f"cannot start the callback listener: {error}") from error
     path = f"auth/{credentials.path}/oidc"
     nonce = secrets.token_urlsafe(20)
     with listener:
@@ -134,7 +134,7 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
             listener.server_close()  # other users of this host may need the port
             return _poll_for_login(client, credentials, data, nonce)
         if data.get("state"):
-            raise LoginFailed("the role has another callback_mode; add callbackmode=direct or callbackmode=device")
+            raise LoginFailed("the role uses a different callback_mode; add callbackmode=direct or callbackmode=device")
         listener.state = parse_qs(urlsplit(data["auth_url"]).query).get("state", [""])[0]
         _send_user_to_provider(credentials, data)
         parameters = listener.wait()
@@ -159,14 +159,14 @@ def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri
     body = {"role": credentials.values.get("role", ""), "redirect_uri": redirect_uri, "client_nonce": nonce}
     data = client.call("PUT", f"auth/{credentials.path}/oidc/auth_url", body, is_wrapped=False).data()
     if not str(data.get("auth_url")).startswith(("https://", "http://")):
-        raise LoginFailed(f"the role does not allow the redirect URI {redirect_uri}; the server's log has the reason")
+        raise LoginFailed(f"the role does not allow the redirect URI {redirect_uri}; see the server log for details")
     return data
 
 
 def _send_user_to_provider(credentials: LoginCredentials, data: dict[str, Any]) -> None:
     url = data["auth_url"]
     is_opened = credentials.values.get("skip_browser", "").lower() in _FALSE_WORDS and _open_browser(url, credentials)
-    instruction = "Launching browser to:" if is_opened else "Open this address in a browser:"
+    instruction = "Launching browser to:" if is_opened else "Open this URL in a browser:"
     if user_code := data.get("user_code"):
         instruction = f"Your code is {user_code}. {instruction}"
     credentials.print_note(_LOGIN_PROMPT.format(how=instruction, url=url))

@@ -31,7 +31,7 @@ _BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.((?:g|src)[0-9
 def _print_leader_changes(context: Context) -> int:
     changes = context.call("", "GET", "sys/ha-status", query={"leader_changes": "true"}).data().get("leader_changes")
     if changes is None:
-        raise CommandFailed("The active node's version does not record changes of leader.")
+        raise CommandFailed("The active node's version does not record leader changes.")
     if context.format != "table":
         return print_value(context, changes)
     rows = [[f"{change['time'][:19]}Z", change["node_id"], change["previous_node_id"] or ""] for change in changes]
@@ -95,12 +95,14 @@ def _format_lag(node: dict[str, Any]) -> str:
 
 MEMBERS: Final = Command(
     "[options]",
-    """Lists the nodes of the cluster, and which one is active. A terminal gets a
-compact table, in which Disk is the free space and Seen the age of the last
-echo. A pipe or file gets Vault's columns.""",
+    """Lists the nodes of the cluster, and which one is active. On a terminal, the
+table is compact: Disk is the free space, and Seen is the time since the last
+heartbeat. Output to a pipe or file has the same columns as Vault's.""",
     _list_members,
     flags=(
         FORMAT,
-        Flag("leader-changes", "List the changes of leader that the active node saw since it started.", kind="bool"),
+        Flag(
+            "leader-changes", "List the leader changes that the active node has observed since it started.", kind="bool"
+        ),
     ),
 )

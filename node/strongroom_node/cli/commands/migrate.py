@@ -52,7 +52,7 @@ def _show_records(progress: ProgressLine, count: int, total: int) -> None:
 
 MIGRATE: Final = Command(
     "-config=PATH",
-    """Copies everything from one storage to another: raft, file, postgresql and mysql, in every direction.
+    """Copies all data between any two of the raft, file, postgresql and mysql storage backends.
 Stop all servers first. The data stays encrypted, and the same unseal keys apply. The source is
 not changed; the destination must be empty.
 
@@ -67,8 +67,8 @@ not changed; the destination must be empty.
     cluster_addr = "https://10.0.0.1:8201"
     $ vault operator migrate -config=migrate.hcl
 
-From raft, use the directory of the last active node. To raft, the result is a single-node cluster,
-which other nodes join with empty directories.""",
+When migrating from raft, use the data directory of the last active node. Migrating to raft creates
+a single-node cluster, which other nodes join with empty data directories.""",
     _run_migrate,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings"),

@@ -45,6 +45,6 @@ MONITOR: Final = Command(
     _stream_log,
     flags=(
         Flag("log-format", "Format of the log.", default="standard", choices=FORMATS),
-        Flag("log-level", "The least severe messages to show.", default="info", choices=LEVELS),
+        Flag("log-level", "Minimum log level to show.", default="info", choices=LEVELS),
     ),
 )

@@ -21,7 +21,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_response_warnings
 
-DETAILED: Final = Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")
+DETAILED: Final = Flag("detailed", "Print detailed information.", kind="bool", variable="DETAILED")
 
 
 class MountKind(NamedTuple):

@@ -33,7 +33,7 @@ MOVE_POLL_INTERVAL_SECONDS: Final = 0.5
 _LIST_FLAGS: Final = (
     ("audit-non-hmac-request-keys", "audit_non_hmac_request_keys", "A request key that audit devices do not HMAC."),
     ("audit-non-hmac-response-keys", "audit_non_hmac_response_keys", "A response key that audit devices do not HMAC."),
-    ("passthrough-request-headers", "passthrough_request_headers", "A request header the mount may see."),
+    ("passthrough-request-headers", "passthrough_request_headers", "A request header to pass through to the mount."),
     ("allowed-response-headers", "allowed_response_headers", "A response header the mount may set."),
 )
 
@@ -46,7 +46,7 @@ def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
         Flag("description", f"Description of the {noun}."),
         Flag(
             "listing-visibility",
-            "Whether the user interface lists the mount to anyone.",
+            "Whether the mount appears in the UI's unauthenticated mount listing.",
             choices=("unauth", "hidden"),
         ),
         Flag("max-lease-ttl", f"The maximum TTL of the {noun}'s leases.", kind="duration"),
@@ -55,7 +55,7 @@ def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
         Flag("version", f"The version of the {noun}.", kind="int"),
         Flag("allowed-managed-keys", "A managed key the mount may use. May be repeated.", kind="strings"),
         Flag("identity-token-key", "The key that signs plugin identity tokens; only Vault Enterprise uses it."),
-        Flag("override-pinned-version", "Prefer -plugin-version to a pinned version.", kind="*bool"),
+        Flag("override-pinned-version", "Let -plugin-version override a pinned version.", kind="*bool"),
         Flag("trim-request-trailing-slashes", "Remove a trailing slash from the path of a write.", kind="*bool"),
     )
 
@@ -68,7 +68,7 @@ def declare_enable_flags(noun: str) -> tuple[Flag, ...]:
         Flag("local", "Mark the mount as local. DR replication still copies it.", kind="bool"),
         Flag("path", f"Mount path of the {noun}; defaults to its type."),
         Flag("plugin-name", 'The name of the plugin in the catalog, if the type is "plugin".'),
-        Flag("seal-wrap", "Wrap the mount's critical values with the seal.", kind="bool"),
+        Flag("seal-wrap", "Enable seal wrapping of the mount's critical values.", kind="bool"),
     )
 
 

@@ -18,11 +18,11 @@ METADATA: Final = Flag("custom-metadata", "Metadata as key=value. May be repeate
 _USAGE_FIELDS: Final = ("bytes", "leases", "mounts", "namespaces")
 _BYTE_UNITS: Final = {"": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}
 _LIMIT_FLAGS: Final = (
-    Flag("max-bytes", "Stored bytes without tokens and leases, such as 100MiB."),
-    Flag("max-leases", "Leases and service tokens."),
-    Flag("max-mounts", "Secrets engines and auth methods."),
-    Flag("max-namespaces", "Descendant namespaces."),
-    Flag("rate", "Requests per second on each node, from all clients together."),
+    Flag("max-bytes", "Maximum storage size, excluding tokens and leases, such as 100MiB."),
+    Flag("max-leases", "Maximum number of leases and service tokens."),
+    Flag("max-mounts", "Maximum number of secrets engines and auth methods."),
+    Flag("max-namespaces", "Maximum number of descendant namespaces."),
+    Flag("rate", "Maximum requests per second on each node, across all clients."),
 )
 
 
@@ -138,7 +138,7 @@ def _set_limits(context: Context) -> int:
         if (text := context.flags.get_string(flag.name))
     }
     if not limits:
-        raise UsageFailed("Give at least one limit, such as -max-leases=1000. `namespace usage` shows the limits")
+        raise UsageFailed("Specify at least one limit, such as -max-leases=1000. `namespace usage` shows the limits")
     context.call("Error setting limits", "PUT", url, limits)
     return print_secret(context, context.call("Error reading limits", "GET", url).envelope())
 
@@ -148,7 +148,7 @@ def _parse_limit(name: str, text: str) -> int:
     match = re.fullmatch(r"([0-9]{1,15}) ?([A-Za-z]*)", text)
     if match is None or match[2].lower() not in units:
         example = "100MiB" if name == "max-bytes" else "100"
-        raise UsageFailed(f"-{name} must be a whole number such as {example}, or 0 for no limit")
+        raise UsageFailed(f"-{name} must be an integer such as {example}, or 0 for no limit")
     return int(match[1]) * units[match[2].lower()]
 
 
@@ -181,7 +181,7 @@ def _call_api_lock(context: Context, verb: str, body: dict[str, str]) -> int:
 
 CREATE: Final = Command(
     "[options] PATH",
-    """Creates a namespace below the one of -namespace.
+    """Creates a child of the current namespace (-namespace).
 
     $ vault namespace create team
     $ vault namespace create team/staging""",
@@ -205,12 +205,12 @@ DELETE: Final = Command(
 )
 LIST: Final = Command(
     "[options]",
-    "Lists the namespaces below the one of -namespace.",
+    "Lists the children of the current namespace (-namespace).",
     partial(_print_namespaces, verb="list"),
-    flags=(FORMAT, Flag("detailed", "Show every setting.", kind="bool", variable="DETAILED")),
+    flags=(FORMAT, Flag("detailed", "Print detailed information.", kind="bool", variable="DETAILED")),
 )
 SCAN: Final = LIST._replace(
-    help="Lists all descendants of the namespace of -namespace.", run=partial(_print_namespaces, verb="scan")
+    help="Lists all descendants of the current namespace (-namespace).", run=partial(_print_namespaces, verb="scan")
 )
 USAGE: Final = Command(
     "[options] [PATH]",

@@ -15,10 +15,19 @@ _SIGN_ONLY_FIELDS: Final = ("ttl", "not_after", "max_path_length", "permitted_dn
 _SUBJECT_FIELDS: Final = ("ou", "organization", "country", "locality", "province", "street_address", "postal_code")
 _KEY_SOURCES: Final = ("internal", "existing", "kms")
 _CRITERIA: Final = (
-    (Flag("subject_match", "Require the parent's subject as the issuer name.", "bool", "true"), "subject_match"),
-    (Flag("key_id_match", "Require the parent's key ID as the authority key ID.", "bool", "true"), "key_id_match"),
+    (
+        Flag("subject_match", "Require the child's issuer name to match the parent's subject.", "bool", "true"),
+        "subject_match",
+    ),
+    (
+        Flag("key_id_match", "Require the child's authority key ID to match the parent's key ID.", "bool", "true"),
+        "key_id_match",
+    ),
     (Flag("direct_sign", "Require a signature by the parent's key.", "bool", "true"), "signature_match"),
-    (Flag("indirect_sign", "Require that trusting the parent is enough to trust it.", "bool", "true"), "trust_match"),
+    (
+        Flag("indirect_sign", "Require the parent to have signed the child, or to be in its CA chain.", "bool", "true"),
+        "trust_match",
+    ),
     (Flag("path_match", "Require the parent in the CA chain.", "bool"), "path_match"),
 )
 """The flags of `list-intermediates`, each with the result of `verify-sign` that it requires."""
@@ -197,7 +206,7 @@ def _describe_key(key: object) -> dict[str, Any]:
 def _create_intermediate(context: Context, parent: str, mount: str, data: dict[str, Any]) -> int:
     """Generate a key and CSR in one mount, have an issuer in another mount sign it, and import the certificate."""
     if not data:
-        raise UsageFailed("Name the new issuer: common_name=...")
+        raise UsageFailed("The new issuer requires a common name: specify common_name=...")
     key_source = context.flags.get_string("type") if context.flags.is_declared("type") else "internal"
     if key_source not in _KEY_SOURCES:
         raise UsageFailed(f"Invalid -type: {key_source} (use {', '.join(_KEY_SOURCES)})")

@@ -71,8 +71,8 @@ def _check_expiry(
     remaining_time, expiry_date = expiry - mount.now, f"{expiry:%Y-%m-%d}"
     for status, limit in limits.items():
         if remaining_time < limit:
-            return HealthFinding(status, path, f"{description} expires on {expiry_date}: replace it in time")
-    return HealthFinding("ok", path, f"{description} is good until {expiry_date}")
+            return HealthFinding(status, path, f"{description} expires on {expiry_date}: renew it before then")
+    return HealthFinding("ok", path, f"{description} is valid until {expiry_date}")
 
 
 def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
@@ -102,7 +102,7 @@ def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
             path = f"/{mount.path}/issuer/{name}/crl"
             percent = min(max(mount.config.get_number("crl_validity_period", "crl_expiry_pct_critical"), 0), 100)
             limit = (expiry - crl.last_update_utc) * (100 - percent) / 100
-            yield _check_expiry(mount, path, "The revocation list", expiry, {"critical": limit})
+            yield _check_expiry(mount, path, "The CRL", expiry, {"critical": limit})
 
 
 def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
@@ -113,11 +113,11 @@ def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
         has_wildcards = role.get("allow_glob_domains") and role.get("allow_wildcard_certificates")
         if role.get("allow_any_name") and is_enabled("role_allows"):
             yield HealthFinding(
-                "warning", path, "The role allows every name: set allowed_domains instead of allow_any_name"
+                "warning", path, "The role allows any name: set allowed_domains instead of allow_any_name"
             )
         elif has_wildcards and is_enabled("role_allows_glob_wildcards"):
             yield HealthFinding(
-                "warning", path, "The role allows patterns and wildcards: set allow_wildcard_certificates=false"
+                "warning", path, "The role allows glob domains and wildcards: set allow_wildcard_certificates=false"
             )
         if (
             role.get("allow_localhost")
@@ -144,7 +144,9 @@ def _check_certificate_count(mount: PKIMount) -> Iterator[HealthFinding]:
     for status in _SEVERITIES[:2]:
         if certificate_count >= mount.config.get_number("too_many_certs", f"count_{status}"):
             yield HealthFinding(
-                status, f"/{mount.path}/certs", f"There are {certificate_count} certificates or more: remove old ones"
+                status,
+                f"/{mount.path}/certs",
+                f"The mount stores {certificate_count} certificates: run tidy to remove expired ones",
             )
             return
     yield HealthFinding("ok", f"/{mount.path}/certs", f"There are {certificate_count} certificates")
@@ -154,7 +156,7 @@ def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
     path = f"/{mount.path}/config/acme"
     if not mount.read("config/acme").get("enabled"):
         if mount.config.is_enabled("enable_acme_issuance"):
-            message = "ACME is off: with it web servers renew their certificates by themselves"
+            message = "ACME is disabled: enable it so that clients can renew their certificates automatically"
             yield HealthFinding("informational", path, message)
         return
     if not mount.config.is_enabled("allow_acme_headers"):
@@ -164,10 +166,10 @@ def _check_acme(mount: PKIMount) -> Iterator[HealthFinding]:
     ]
     if missing_headers := [name for name in _ACME_HEADERS if name not in response_headers]:
         yield HealthFinding(
-            "critical", path, f"The mount does not send {', '.join(missing_headers)}, which ACME needs: tune it"
+            "critical", path, f"ACME requires {', '.join(missing_headers)} in allowed_response_headers: tune the mount"
         )
     else:
-        yield HealthFinding("ok", path, "ACME works")
+        yield HealthFinding("ok", path, "The mount allows the response headers that ACME requires")
 
 
 CHECKS: Final[dict[str, Callable[[PKIMount], Iterator[HealthFinding]]]] = {

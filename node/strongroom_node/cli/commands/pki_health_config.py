@@ -86,6 +86,6 @@ def _build_config(checks: object, *, is_default_disabled: bool) -> HealthConfig:
             try:
                 (config.get_period if isinstance(default, str) else config.get_number)(check, name)
             except (ValueError, OverflowError) as error:
-                kind = "duration" if isinstance(default, str) else "whole number"
-                raise ValueError(f"{check}.{name} must be a {kind}") from error
+                kind = "a duration" if isinstance(default, str) else "an integer"
+                raise ValueError(f"{check}.{name} must be {kind}") from error
     return config

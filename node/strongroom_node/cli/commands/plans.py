@@ -10,7 +10,7 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 
-YES: Final = Flag("yes", "Carry out the plan. Without it, print the plan and exit with 2.", kind="bool")
+YES: Final = Flag("yes", "Apply the plan. Without it, print the plan and exit with 2.", kind="bool")
 
 
 def confirm_plan(context: Context, steps: Sequence[str]) -> None:
@@ -24,7 +24,7 @@ def confirm_plan(context: Context, steps: Sequence[str]) -> None:
     if flags.get_bool("yes"):
         return
     if context.format == "table":
-        streams.print_line("To do it, repeat the command with -yes.")
+        streams.print_line("To apply the plan, run the command again with -yes.")
     else:
         print_value(context, {"applied": False, "plan": list(steps)})
     raise CommandFailed("", PENDING)

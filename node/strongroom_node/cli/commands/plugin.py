@@ -145,14 +145,14 @@ def _show_reload_status(context: Context) -> int:
 VERSION: Final = Flag("version", "The plugin's version.")
 LIST: Final = Command(
     "[options] [TYPE]",
-    "Lists the plugins of the catalog; of one type (auth, database, secret) if given.",
+    "Lists the plugins in the catalog, optionally of one type: auth, database or secret.",
     _list_plugins,
     flags=(FORMAT, Flag("detailed", "Also show the deprecation status.", kind="bool", variable="DETAILED")),
     arguments_max=1,
 )
 INFO: Final = Command(
     "[options] TYPE NAME",
-    """Describes a plugin of the catalog.
+    """Describes a plugin in the catalog.
 
     $ vault plugin info auth userpass""",
     _show_plugin,
@@ -167,14 +167,18 @@ REGISTER: Final = Command(
     $ vault plugin register -sha256=d3f0a8b... -version=v1.2.0 secret artifactory""",
     _register_plugin,
     flags=(
-        Flag("allowed-namespaces", "A namespace that may use it; * is a wildcard. May be repeated.", kind="strings"),
+        Flag(
+            "allowed-namespaces",
+            "A namespace that may use the plugin; * is a wildcard. May be repeated.",
+            kind="strings",
+        ),
         Flag("args", "An argument for the plugin. May be repeated.", kind="strings"),
         Flag("command", "Executable in the plugin directory; defaults to the plugin's name."),
         Flag("download", "Have the server download the plugin.", kind="bool"),
         Flag("oci_image", "The container image that runs the plugin."),
         Flag("runtime", "The plugin runtime for -oci_image."),
         Flag("env", "A KEY=value variable for the plugin. May be repeated.", kind="strings"),
-        Flag("sha256", "The program's SHA-256."),
+        Flag("sha256", "The SHA-256 checksum of the plugin binary."),
         VERSION,
     ),
     arguments_min=2,
@@ -190,12 +194,12 @@ DEREGISTER: Final = Command(
 )
 RELOAD: Final = Command(
     "[options]",
-    "Restarts a plugin, or those of some mounts.",
+    "Reloads a plugin by name, or the plugins of the given mounts.",
     _reload_plugins,
     flags=(
         Flag("mounts", "A mount's path. May be repeated.", kind="strings"),
         Flag("plugin", "The plugin's name."),
-        Flag("scope", '"global" for every node of the cluster.', choices=("global",)),
+        Flag("scope", 'Set to "global" to reload the plugin on every node of the cluster.', choices=("global",)),
         Flag("type", "The type of the plugin that -plugin names; all types if omitted.", choices=TYPES),
     ),
 )

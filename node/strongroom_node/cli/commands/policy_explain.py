@@ -36,7 +36,7 @@ def _explain_request(context: Context) -> int:
     if len(context.arguments) < 2:
         raise UsageFailed(f"Not enough arguments (expected 2, got {len(context.arguments)})")
     if context.flags.is_provided("limit"):
-        raise UsageFailed("-limit needs -since")
+        raise UsageFailed("-limit requires -since")
     data = context.call("Error explaining the request", "PUT", "sys/explain", _build_body(context)).data()
     if context.format == "table":
         _print_explanation(context, data)
@@ -47,7 +47,9 @@ def _explain_request(context: Context) -> int:
 
 def _explain_denials(context: Context) -> int:
     if context.arguments or any(context.flags.is_provided(flag.name) for flag in _REQUEST_FLAGS):
-        raise UsageFailed("-since explains the denials of all callers, and takes no request, token or policy")
+        raise UsageFailed(
+            "-since explains the denials of all callers, and cannot be combined with a request, token or policy"
+        )
     data = fetch_report(context, "Error explaining denials", "GET", "sys/usage/denials", read_period(context))
     if context.format != "table":
         return print_value(context, data)
@@ -133,8 +135,8 @@ def _format_rule(rule: dict[str, Any], effect: str) -> list[str]:
 _REQUEST_FLAGS: Final = (
     Flag("accessor", "Explain for the token with this accessor."),
     Flag("entity-id", "Explain for a token of this entity, with the policies of the entity and its groups."),
-    Flag("policy", "Explain for a token with this policy. Can be repeated.", kind="strings"),
-    Flag("proposed", "NAME=FILE: evaluate the file in place of the stored policy. Can be repeated.", "key=value"),
+    Flag("policy", "Explain for a token with this policy. May be repeated.", kind="strings"),
+    Flag("proposed", "NAME=FILE: evaluate the file in place of the stored policy. May be repeated.", "key=value"),
     Flag("remote-address", "Check this client address against the token's bound CIDRs."),
     Flag("request-wrap-ttl", "The response wrapping TTL of the explained request.", kind="duration"),
     Flag("token-file", 'Explain for the token in this file, or from standard input with "-".'),

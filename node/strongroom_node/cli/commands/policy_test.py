@@ -72,7 +72,7 @@ file in a directory, is a policy that is named after the file, or holds tests:
       deny     = ["write secret/data/app/db", "read secret/data/hr/db"]
     }
 
-Requests that are neither allowed at once nor denied go in needs_approval and needs_mfa.
+List the requests that require approval or MFA in needs_approval and needs_mfa.
 The exit code is 1 if an assertion fails or a file is invalid.
 
     $ vault policy test policies/""",

@@ -31,16 +31,16 @@ BATCH_REQUESTS: Final = 500
 
 _ERROR_PREFIX: Final = "Error trying the policy"
 _EFFECT_LABELS: Final = {
-    "denied": "denied from now on",
-    "unknown": "cannot be decided",
-    "allowed": "allowed from now on",
+    "denied": "newly denied",
+    "unknown": "undetermined",
+    "allowed": "newly allowed",
 }
 
 
 def _try_policy(context: Context) -> int:
     flags, (name, *files) = context.flags, context.arguments
     if bool(files) == flags.get_bool("delete"):
-        raise UsageFailed("Give either the file with the new policy, or -delete")
+        raise UsageFailed("Specify either a file with the new policy or -delete")
     if flags.get_bool("new") and flags.get_bool("delete"):
         raise UsageFailed("-new cannot be combined with -delete")
     if flags.is_provided("audit") and flags.is_provided("since"):
@@ -67,7 +67,7 @@ def _try_policy(context: Context) -> int:
 
 def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> str:
     """Report that a policy does not exist, and suggest the nearest name if the token may list the policies."""
-    text = f'The policy "{name}" does not exist{"" if is_held else ", and nothing holds it"}.'
+    text = f'The policy "{name}" does not exist{"" if is_held else ", and is not attached to anything"}.'
     with suppress(CommandFailed):
         names = context.call(_ERROR_PREFIX, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
         text += "".join(
@@ -127,17 +127,21 @@ TRY: Final = Command(
     """Shows which recent requests would be denied or allowed if a policy had the rules in a
 file, or in standard input with "-". It changes nothing. The exit code is 3 if a request
 would be denied, or could not be decided or evaluated, or if the policy does not exist
-and nothing holds it. Needs sudo on sys/policies/try, and update on the policy.
+and is not attached to anything. Needs sudo on sys/policies/try, and update on the policy.
 
     $ vault policy try app app.hcl
     $ vault policy try -delete -audit=audit.log legacy""",
     _try_policy,
     flags=(
         FORMAT,
-        Flag("audit", "Evaluate this JSON audit log, plain or gzipped, instead. Can be repeated.", kind="strings"),
+        Flag(
+            "audit",
+            "Evaluate the requests in this JSON audit log, which may be gzipped. May be repeated.",
+            kind="strings",
+        ),
         Flag("delete", "Try deleting the policy.", kind="bool"),
         LIMIT,
-        Flag("new", "Accept that the policy does not exist yet.", kind="bool"),
+        Flag("new", "Allow a policy name that does not exist yet.", kind="bool"),
         declare_since("720h"),
     ),
     arguments_min=1,

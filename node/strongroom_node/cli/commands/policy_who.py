@@ -58,7 +58,7 @@ def _list_policy_holders(context: Context) -> int:
     if data["holders"]:
         _print_table(context, ("Holder", "Kind"), [[holder["path"], holder["kind"]] for holder in data["holders"]])
     elif not data["totals"]["hidden_holders"]:
-        context.streams.print_line("No role, user, group or entity holds this policy.")
+        context.streams.print_line("This policy is not attached to any role, user, group or entity.")
     _print_hidden_count(context, data["totals"]["hidden_holders"])
     if data["totals"]["holders"] > len(data["holders"]):
         context.streams.print_stderr("Not all holders are listed. Raise -limit to see more.")
@@ -67,7 +67,7 @@ def _list_policy_holders(context: Context) -> int:
 
 def _print_hidden_count(context: Context, count: int) -> None:
     if count:
-        context.streams.print_stderr(f"Not listed: {format_count(count, 'holder')} that this token may not see.")
+        context.streams.print_stderr(f"Not listed: {format_count(count, 'holder')} not visible to this token.")
 
 
 def _print_table(context: Context, header: tuple[str, ...], rows: list[list[str]]) -> None:
@@ -94,7 +94,7 @@ Needs sudo on sys/who.
 
 HOLDERS: Final = Command(
     "[options] NAME",
-    """Lists the roles, users, groups and entities that name a policy. Tokens that were created
+    """Lists the roles, users, groups and entities that have a policy. Tokens that were created
 with the policy directly are not listed. Needs sudo on sys/policies/holders/NAME.
 
     $ vault policy holders team""",

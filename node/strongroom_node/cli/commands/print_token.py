@@ -14,7 +14,7 @@ def _print_token(context: Context) -> int:
 
 TOKEN: Final = Command(
     "",
-    "Prints the token later commands would use, from the environment or the token helper.",
+    "Prints the current token, from the environment or the token helper.",
     _print_token,
     has_client=False,
 )

@@ -136,18 +136,18 @@ def _demote_peer(context: Context) -> int:
 DR_TOKEN: Final = Flag("dr-token", "DR operation token to use on a secondary, in place of the token.")
 JOIN: Final = Command(
     "[options] [LEADER_ADDRESS]",
-    """Joins this node to the cluster whose leader has that API address.
+    """Joins this node to the cluster whose leader is at the given API address.
 
     $ vault operator raft join https://first.example.com:8200""",
     _join_cluster,
     flags=(
         FORMAT,
-        Flag("auto-join-port", "The port of servers found by discovery.", kind="uint", default="8200"),
-        Flag("auto-join-scheme", "The scheme of servers found by discovery.", default="https"),
-        Flag("leader-ca-cert", 'The CA certificate of the leader, or "@" and a file.'),
-        Flag("leader-client-cert", 'A client certificate for the leader, or "@" and a file.'),
-        Flag("leader-client-key", 'Its private key, or "@" and a file.'),
-        Flag("non-voter", "Join without a vote.", kind="bool"),
+        Flag("auto-join-port", "The port of the servers discovered by auto-join.", kind="uint", default="8200"),
+        Flag("auto-join-scheme", "The URI scheme of the servers discovered by auto-join.", default="https"),
+        Flag("leader-ca-cert", "The CA certificate of the leader, as PEM or @FILE."),
+        Flag("leader-client-cert", "The client certificate to present to the leader, as PEM or @FILE."),
+        Flag("leader-client-key", "The private key of the client certificate, as PEM or @FILE."),
+        Flag("non-voter", "Join as a non-voter.", kind="bool"),
         Flag("retry", "Keep retrying while the leader is unreachable.", kind="bool"),
     ),
     arguments_max=1,

@@ -35,7 +35,9 @@ SUCCESS_MESSAGE: Final = (
     "Vault {kind} keys rekeyed to {shares} key shares and a key threshold of {threshold}. Please securely distribute "
     "the key shares printed above."
 )
-SUCCESS_WITHOUT_SHARES_MESSAGE: Final = "Success! The root key was replaced. The seal opens Vault without unseal keys."
+SUCCESS_WITHOUT_SHARES_MESSAGE: Final = (
+    "Success! The root key was replaced. Vault uses auto-unseal, so there are no unseal keys."
+)
 UNVERIFIED_KEYS_NOTICE: Final = (
     "Vault has created a new {kind} key, split into {shares} key shares and a key threshold of {threshold}. These "
     "will not be active until after verification is complete. Please securely distribute the key shares printed above."
@@ -228,7 +230,7 @@ REKEY: Final = Command(
     _run_rekey,
     flags=(
         FORMAT,
-        Flag("cancel", "Stop the rekey in progress.", kind="bool", section=_COMMON_SECTION),
+        Flag("cancel", "Cancel the rekey in progress.", kind="bool", section=_COMMON_SECTION),
         Flag("init", "Start a rekey.", kind="bool", section=_COMMON_SECTION),
         Flag(
             "key-shares",
@@ -247,11 +249,16 @@ REKEY: Final = Command(
             section=_COMMON_SECTION,
         ),
         Flag("nonce", "Nonce of the rekey, which every key holder must provide.", section=_COMMON_SECTION),
-        Flag("pgp-keys", "Files with public keys to encrypt the keys with.", kind="strings", section=_COMMON_SECTION),
+        Flag(
+            "pgp-keys",
+            "Comma-separated list of PGP public key files used to encrypt the new shares.",
+            kind="strings",
+            section=_COMMON_SECTION,
+        ),
         Flag("status", "Show the progress of the rekey.", kind="bool", section=_COMMON_SECTION),
         Flag(
             "target",
-            'Which keys: "barrier" or "recovery".',
+            'The keys to rekey: "barrier" or "recovery".',
             default="barrier",
             choices=("barrier", "recovery"),
             section=_COMMON_SECTION,

@@ -15,9 +15,9 @@ from strongroom_node.cli.output import print_map, print_map_field, print_value
 from strongroom_node.cli.progress import ProgressLine
 
 _STATE_DESCRIPTIONS: Final = {
-    "running": "accepts writes",
-    "copying": "takes a full copy",
-    STREAMING: "follows the primary",
+    "running": "accepting writes",
+    "copying": "receiving a full copy",
+    STREAMING: "replicating from the primary",
     "idle": "demoted; promote the other site",
     "fenced": "another site was promoted; link this one to it",
     "diverged": "has writes that the primary lost; promote it, or link it again",
@@ -96,7 +96,7 @@ def _show_loss_report(context: Context) -> int:
                 "an exact loss report",
                 read_report,
                 lambda data: data["exact"],
-                lambda _: "the old primary has sent none",
+                lambda _: "the old primary has not sent its report",
             )
     if context.format != "table":
         return print_value(context, report)
@@ -127,7 +127,9 @@ def _configure_reads(context: Context) -> int:
         fields["max_staleness"] = format_duration(flags.get_int("max-staleness"))
     if fields:
         site.write("configuring reads", "secondary/config", **fields)
-        return report_success(context, f"Configured {site.address} for the time that it is a secondary.", fields)
+        return report_success(
+            context, f"Configured {site.address}. The settings apply while it is a secondary.", fields
+        )
     data = site.read("reading the configuration", "secondary/config")
     return print_map(
         context, data | {"max_staleness": f"{data['max_staleness']}s"} if context.format == "table" else data
@@ -150,7 +152,7 @@ STATUS: Final = Command(
 LOST: Final = Command(
     "[options]",
     """Lists the writes that the last promotion lost, and the credentials that could not be revoked.
-The report is exact once the old primary has returned and was fenced. It holds no values.
+The report is exact once the old primary is reachable and has been fenced. It contains no secret values.
 
     $ vault replication lost -wait""",
     _show_loss_report,

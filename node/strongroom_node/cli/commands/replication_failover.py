@@ -30,8 +30,8 @@ def _switch_over(context: Context) -> int:
     secondary.read(f"checking the token at {secondary.address}", "lost", is_lookup=True)
     is_demoted = primary_status["state"] == "idle"
     steps = [] if is_demoted else [f"Demote {primary.address}. Writes fail until the next step is done."]
-    steps.append(f"Promote {secondary.address}, whose lag is {format_lag(secondary_status)}, with all writes.")
-    confirm_plan(context, [*steps, f"Wait until {primary.address} follows it."])
+    steps.append(f"Promote {secondary.address}, whose lag is {format_lag(secondary_status)}, once it has all writes.")
+    confirm_plan(context, [*steps, f"Wait until {primary.address} replicates from it."])
     with ProgressLine(context.streams.stderr) as progress:
         progress.start_step(1, 3)
         progress.show_wait("Demoting the primary")
@@ -64,7 +64,7 @@ def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondar
     if secondary_status["mode"] != "secondary" or secondary_status["cluster_id"] != primary_status["cluster_id"]:
         return f"{secondary.address} is not a secondary of {primary.address}; its mode is {secondary_status['mode']}."
     if secondary_status["state"] != STREAMING:
-        return f"{secondary.address} does not follow the primary; its state is {secondary_status['state']}."
+        return f"{secondary.address} is not replicating from the primary; its state is {secondary_status['state']}."
     if secondary_status["last_error"]:
         return f"{secondary.address} cannot replicate: {secondary_status['last_error']}."
     if not has_caught_up(secondary_status):
@@ -80,17 +80,17 @@ def _promote_site(context: Context) -> int:
         raise CommandFailed(f"{site.address} is not a secondary; its mode is {status['mode']}")
     steps = [f"Make {site.address} the primary. Its state is {status['state']}, and its lag is {format_lag(status)}."]
     if is_forced:
-        steps.append("Lose the writes that it has not received, and fence the old primary once that responds.")
+        steps.append("Discard the writes that it has not received, and fence the old primary once it is reachable.")
     else:
         steps.append(
-            "First pull all writes from the demoted primary. If that does not respond in 25 seconds, lose them."
+            "First pull all writes from the demoted primary. If it does not respond in 25 seconds, they are lost."
         )
     confirm_plan(context, steps)
     try:
         report = site.write(f"promoting {site.address}", "secondary/promote", force=is_forced).data()
     except CommandFailed as error:
         if "force=true" in str(error):
-            raise CommandFailed(f"{error}\n\nUse -force for force=true.") from None
+            raise CommandFailed(f"{error}\n\nTo set force=true, add -force.") from None
         raise
     return _report_promotion(context, site, report)
 
@@ -101,7 +101,7 @@ def _report_promotion(context: Context, site: Site, report: Body) -> int:
     since = f" after {report['last_time'][:19]}Z" if report["last_time"] else ""
     code = report_success(context, f"{site.address} is the primary.", report)
     context.streams.print_stderr(
-        f"WARNING! Writes{since} may be lost. Keep clients away from the old primary."
+        f"WARNING! Writes{since} may be lost. Stop client traffic to the old primary."
         f' Once it is fenced, "{context.program} replication lost" lists them.'
     )
     return code
@@ -112,16 +112,18 @@ def _demote_site(context: Context) -> int:
     status = site.read_status()
     if status["mode"] != "primary":
         raise CommandFailed(f"{site.address} is not a primary; its mode is {status['mode']}")
-    confirm_plan(context, [f"Demote {site.address}. It rejects clients, and follows the site that is promoted next."])
+    confirm_plan(
+        context, [f"Demote {site.address}. It will reject client requests, and replicate from the next promoted site."]
+    )
     site.write(f"demoting {site.address}", "primary/demote")
     return report_success(context, f"Demoted {site.address}. Now promote a secondary.")
 
 
 SWITCHOVER: Final = Command(
     "[options]",
-    """Exchanges the roles of the primary at -address and the site at -secondary, without losing a
+    """Swaps the roles of the primary at -address and the site at -secondary, without losing a
 write. It first checks that the secondary has caught up and accepts the token. Writes fail
-for a moment. If the command is interrupted, repeat it. It exits with 2 if the secondary was
+briefly. If the command is interrupted, run it again. It exits with 2 if the secondary was
 promoted without reaching the old primary.
 
     $ vault replication switchover -secondary=https://west.example.com:8200 -yes""",
@@ -130,17 +132,17 @@ promoted without reaching the old primary.
 )
 PROMOTE: Final = Command(
     "[options]",
-    """Makes the secondary at -address the primary. After a disaster, use -force, and first keep
-clients away from the old primary. While both sites work, use "replication switchover".
+    """Promotes the secondary at -address to primary. After a disaster, stop client traffic to the
+old primary and use -force. While both sites are healthy, use "replication switchover".
 
     $ vault replication promote -address=https://west.example.com:8200 -force -yes""",
     _promote_site,
-    flags=(FORMAT, Flag("force", "Promote at once, even if that loses writes.", kind="bool"), YES),
+    flags=(FORMAT, Flag("force", "Promote immediately, even if writes are lost.", kind="bool"), YES),
 )
 DEMOTE: Final = Command(
     "[options]",
-    """Makes a primary stop accepting writes, so that "replication promote" loses none. These are
-the two halves of "replication switchover", for sites that no single machine can reach.
+    """Demotes a primary. It stops accepting writes, so that "replication promote" loses none. Use
+these two commands instead of "replication switchover" if no machine can reach both sites.
 
     $ vault replication demote -yes""",
     _demote_site,

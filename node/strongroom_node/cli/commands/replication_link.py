@@ -62,7 +62,7 @@ def _link_sites(context: Context) -> int:
             raise CommandFailed(f"{error}\n\n{_clean_up_link(context, primary, error)}") from None
         progress.start_step(2, 2)
         status = secondary.wait_for_state(progress, STREAMING)
-    return report_success(context, f"{secondary.address} follows {primary.address}.", status)
+    return report_success(context, f"{secondary.address} is replicating from {primary.address}.", status)
 
 
 def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -> list[str]:
@@ -79,7 +79,9 @@ def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -
             f' To discard it, first run "{context.program} replication disable" there'
         )
     steps = [f"Make {primary} a primary."] if primary_status["mode"] == "disabled" else []
-    steps.append(f'Link {secondary} to {primary} as "{context.arguments[0]}". It receives all data, and the keys.')
+    steps.append(
+        f'Link {secondary} to {primary} as "{context.arguments[0]}". It receives all data and encryption keys.'
+    )
     if secondary_status["mode"] == "disabled":
         return [*steps, f"Replace all data of {secondary}, including its tokens."]
     if secondary_status["cluster_id"] != primary_status.get("cluster_id"):
@@ -89,7 +91,7 @@ def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -
         )
     return [
         *steps,
-        f"Unless {secondary} can continue from its position, save a snapshot there, and replace its data.",
+        f"If {secondary} cannot resume from its log position, save a snapshot on it and replace its data.",
     ]
 
 
@@ -103,7 +105,7 @@ def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
         token = context.streams.prompt_hidden("Token of the secondary (will be hidden): ").strip()
     if not token:
         raise UsageFailed(
-            "The secondary still has its own tokens. Set VAULT_SECONDARY_TOKEN to one. Nothing was changed"
+            "The secondary still has its own tokens. Set VAULT_SECONDARY_TOKEN to one of them. Nothing was changed"
         )
     return token
 
@@ -114,10 +116,10 @@ def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str
     if 400 <= error.status < 500:
         with suppress(CommandFailed):
             primary.write("revoking the link", "primary/revoke-secondary", id=name)
-            hint = " Use -force for force=true." if "force=true" in str(error) else ""
-            return f"The secondary is unchanged, and the link was removed again.{hint}"
+            hint = " To set force=true, add -force." if "force=true" in str(error) else ""
+            return f"The secondary is unchanged, and the link was removed.{hint}"
     return (
-        f'Check "{context.program} replication status" at the secondary. Unless it follows the primary,'
+        f'Check "{context.program} replication status" at the secondary. If it is not replicating,'
         f' run "{context.program} replication unlink {name}" at the primary, and link the sites again.'
     )
 
@@ -134,7 +136,7 @@ def _unlink_secondary(context: Context) -> int:
     confirm_plan(
         context,
         [
-            f'Stop replicating from {site.address} to "{name}". That site keeps the data that it has.',
+            f'Stop replicating from {site.address} to "{name}". That site keeps its current data.',
             "Rotate the barrier key, if that site has received it.",
         ],
     )
@@ -147,10 +149,10 @@ def _disable_replication(context: Context) -> int:
     mode = site.read_status()["mode"]
     if mode == "disabled":
         raise CommandFailed(f"Replication is not enabled on {site.address}")
-    steps = [f"End replication on the {mode} {site.address}. It keeps its data, and accepts writes."]
+    steps = [f"Disable replication on the {mode} {site.address}. It keeps its data, and accepts writes."]
     if mode == "secondary":
         steps.append(
-            "It then revokes its copies of the primary's leases as they expire, and rotates the same passwords."
+            "It will revoke its copies of the primary's leases as they expire, and rotate the same credentials."
         )
     confirm_plan(context, steps)
     site.write("disabling replication", f"{mode}/disable")
@@ -161,9 +163,9 @@ SECONDARY: Final = Flag("secondary", "The address of the secondary site. The TLS
 
 LINK: Final = Command(
     "[options] NAME",
-    """Makes the site at -secondary follow the primary at -address, under a new NAME, and waits
-until it has caught up. This replaces the secondary's data. It also links a site again that
-was fenced or unlinked. The activation token is never shown.
+    """Sets up replication from the primary at -address to the site at -secondary, under a new NAME,
+and waits until it has caught up. This replaces the secondary's data. It also relinks a site
+that was fenced or unlinked. The activation token is never shown.
 
 A site that is linked for the first time needs one of its own tokens. The command reads it
 from VAULT_SECONDARY_TOKEN, or prompts for it.
@@ -173,9 +175,13 @@ from VAULT_SECONDARY_TOKEN, or prompts for it.
     flags=(
         FORMAT,
         SECONDARY,
-        Flag("force", "Discard a new secondary's mounts and policies, or a linked one's later timeline.", kind="bool"),
-        Flag("primary-api-addr", "Where the secondary reaches the primary. Default: the api_addr of its nodes."),
-        Flag("secondary-api-addr", "Where the primary reaches the secondary. Default: the api_addr of its nodes."),
+        Flag(
+            "force",
+            "Discard a new secondary's mounts and policies, or a linked secondary's newer timeline.",
+            kind="bool",
+        ),
+        Flag("primary-api-addr", "The address that the secondary connects to. Default: the primary's api_addr."),
+        Flag("secondary-api-addr", "The address that the primary connects to. Default: the secondary's api_addr."),
         Flag("primary-ca-file", "A file on the secondary's nodes with the CA of the primary's listeners."),
         Flag("secondary-ca-file", "A file on the primary's nodes with the secondary's CA. Default: the primary's CA."),
         TIMEOUT,
@@ -196,7 +202,7 @@ UNLINK: Final = Command(
 )
 DISABLE: Final = Command(
     "[options]",
-    """Ends replication on a site, which keeps its data and accepts writes. To take over from a
+    """Disables replication on a site, which keeps its data and accepts writes. To fail over from a
 primary, use "replication promote" instead.
 
     $ vault replication disable -yes""",

@@ -88,7 +88,7 @@ class Site:
             except CommandFailed as error:
                 if error.status not in _TRANSIENT_STATUSES:
                     raise
-                phase = "it does not respond"
+                phase = "the site is not responding"
                 reason = str(error)
             else:
                 if is_done(data):

@@ -26,7 +26,7 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
 
     $ vault secrets enable -version=2 -path=secret kv""",
     disable="""Unmounts a secrets engine, revokes its leases and deletes all its data.
-If the server has an undo_window, "secrets restore" can bring it back until then.
+If the server has an undo_window, "secrets restore" can restore it within that window.
 
     $ vault secrets disable secret/""",
     tune="""Changes the settings of a mounted secrets engine.

@@ -16,7 +16,7 @@ def _restore_mount(context: Context) -> int:
     flags = context.flags
     if not context.arguments:
         if any(map(flags.is_set, ("accessor", "to", "yes"))):
-            raise UsageFailed("Give the PATH at which the secrets engine was disabled")
+            raise UsageFailed("Specify the PATH at which the secrets engine was disabled")
         return _list_trash(context)
     path = context.arguments[0].strip("/")
     if not path:
@@ -36,7 +36,7 @@ def _restore_mount(context: Context) -> int:
     elif is_confirmed:
         context.streams.print_line(escape_controls(f"Success! Restored the secrets engine at: {plan['to']}"))
     else:
-        context.streams.print_line("To do it, repeat the command with -yes.")
+        context.streams.print_line("To apply the plan, run the command again with -yes.")
     return OK if is_confirmed else PENDING
 
 
@@ -52,7 +52,7 @@ def _list_trash(context: Context) -> int:
     if rows:
         context.streams.print_table(("Path", "Type", "Accessor", "Disabled", "Expires"), rows)
     else:
-        reason = "" if data["undo_window"] else " The server has no undo_window, so disabling is final."
+        reason = "" if data["undo_window"] else " The server has no undo_window, so disabling an engine is permanent."
         context.streams.print_line(f"No secrets engine can be restored.{reason}")
     return OK
 

@@ -31,7 +31,7 @@ RESTORED_TOKENS_NOTICE: Final = (
     'Tokens were restored from the snapshot too. If you have none of them, run "{program} login" or, with '
     'the snapshot\'s keys, "{program} operator generate-root -init"'
 )
-_META_LABELS: Final = {"created": "of", "cluster_name": "of the cluster", "index": "with the index"}
+_META_LABELS: Final = {"created": "taken at", "cluster_name": "from cluster", "index": "at index"}
 
 
 def _require_path(context: Context, missing_message: str = "Output file name is required") -> str:
@@ -59,7 +59,8 @@ def _save_snapshot(context: Context) -> int:
         raise
     except CorruptArchive as error:
         raise CommandFailed(
-            f"Error taking the snapshot: the server sent an incomplete snapshot: {error}; it is left in {partial_path}"
+            f"Error taking the snapshot: the server sent an incomplete snapshot: {error};"
+            f" the partial file is {partial_path}"
         ) from error
     except (ClientError, OSError) as error:
         reason = f"open {path}: {(error.strerror or '').lower()}" if isinstance(error, OSError) else str(error)
@@ -111,7 +112,7 @@ def _restore_snapshot(context: Context) -> int:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
             meta = read_meta(file)
             file.seek(0)
-            upload: Any = track_upload(file, progress, "The cluster is restoring")
+            upload: Any = track_upload(file, progress, "The cluster is restoring the snapshot")
             client = context.create_client()
             client.open("PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS).close()
     except DryRun:
@@ -198,7 +199,7 @@ def _format_key_counts(keys: dict[str, Any]) -> Any:
 
 SAVE: Final = Command(
     "[options] FILE",
-    """Saves all data to a file, encrypted as it is stored. The file is verified before it gets its final name.
+    """Saves all data to a file, encrypted as it is stored. The file is verified before it is renamed to FILE.
 
     $ vault operator raft snapshot save backup.snap""",
     _save_snapshot,

@@ -48,7 +48,7 @@ def _get_mount_point(context: Context) -> str:
 def _connect_with_certificate(context: Context, user: str, host: str, options: Sequence[str]) -> int:
     role = context.flags.get_string("role")
     if not role:
-        raise UsageFailed("-role is needed to have a key signed")
+        raise UsageFailed("-role is required to sign a key")
     private_key_path, public_key_path = _find_key_files(context)
     try:
         key = read_file(public_key_path).decode()
@@ -145,7 +145,7 @@ def _look_up_role(context: Context, address: str) -> str:
     roles = [str(name) for name in response.get("roles") or ()]
     if len(roles) != 1:
         message = f"several roles match {address}: {', '.join(roles)}" if roles else f"no role matches {address}"
-        raise UsageFailed(f"{message}. Name one with -role")
+        raise UsageFailed(f"{message}. Specify one with -role")
     return roles[0]
 
 
@@ -199,11 +199,11 @@ SSH: Final = Command(
     _run_ssh,
     flags=(
         *OUTPUT,
-        Flag("mode", 'The kind of the role: "ca" or "otp".'),
+        Flag("mode", 'The authentication mode: "ca" or "otp".'),
         Flag("role", "The role to request credentials from."),
         Flag("mount-point", "Mount path of the SSH engine.", default="ssh/"),
-        Flag("no-exec", "Print the credentials, and start nothing.", kind="bool"),
-        Flag("ssh-executable", "The program to start.", default="ssh"),
+        Flag("no-exec", "Print the credentials instead of starting ssh.", kind="bool"),
+        Flag("ssh-executable", "The ssh executable to run.", default="ssh"),
         Flag(
             "strict-host-key-checking", "The ssh option StrictHostKeyChecking.", variable="SSH_STRICT_HOST_KEY_CHECKING"
         ),

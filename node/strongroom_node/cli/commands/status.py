@@ -11,9 +11,9 @@ from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_value
 
-HELP: Final = """Prints whether the server is initialized and sealed, and its place in the cluster.
+HELP: Final = """Prints whether the server is initialized and sealed, and its HA status.
 
-The exit code is the seal's state:
+The exit code reflects the seal status:
 
   - 0 - unsealed
   - 1 - error

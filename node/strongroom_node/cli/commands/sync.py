@@ -26,7 +26,7 @@ from strongroom_node.cli.progress import ProgressLine
 def _resolve_secret(context: Context, argument: str) -> dict[str, str]:
     """Return the fields that name a secret. With `-mount`, the mount need not be enabled any more."""
     if argument.endswith("/"):
-        raise UsageFailed(f"{argument} is a folder; name each secret")
+        raise UsageFailed(f"{argument} is a folder; specify each secret individually")
     if mount := clean_path(context.flags.get_string("mount")):
         return {"mount": mount, "secret_name": clean_path(argument)}
     path = resolve_kv_path(context._replace(arguments=[argument]))
@@ -139,12 +139,12 @@ def _set_paused(context: Context, *, is_paused: bool) -> int:
 
 
 _MOUNT: Final = MOUNT._replace(
-    help="Where the KV engine is mounted. Without it, a secret's path starts with its mount."
+    help="Mount path of the KV engine. If omitted, each secret's path must start with its mount."
 )
 
 ADD: Final = Command(
     "[options] TYPE/NAME SECRET...",
-    """Syncs KV v2 secrets to a destination from now on, or sends them again. The token must be able
+    """Starts syncing KV v2 secrets to a destination, or resyncs them. The token must be able
 to read them. Prints their status, and exits with 2 if one has failed.
 
     $ vault sync add aws-sm/shop secret/shop/db secret/shop/api""",

@@ -117,7 +117,7 @@ def _read_credential(context: Context, key: str, source: str) -> str:
             f"Other users can see {key} in the process list. Use {key}=@FILE, or {key}=- for standard input"
         )
     if not value.strip():
-        raise UsageFailed(f"{key} is empty. To use the node's own identity, give {key}= without a value")
+        raise UsageFailed(f"{key} is empty. To use the node's own identity, pass {key}= without a value")
     return value.strip()
 
 
@@ -127,7 +127,7 @@ def _delete_destination(context: Context) -> int:
     is_purge = flags.get_bool("purge")
     keeps_copies = flags.get_bool("keep-copies")
     if is_purge and keeps_copies:
-        raise UsageFailed("-purge and -keep-copies exclude each other")
+        raise UsageFailed("-purge and -keep-copies are mutually exclusive")
     total = len(read_associations(context, destination, is_lookup=True))
     if total and not is_purge and not keeps_copies:
         raise CommandFailed(
@@ -158,7 +158,7 @@ def _wait_for_deletion(context: Context, progress: ProgressLine, destination: st
             raise
         if entries and all(map(is_failed, entries)):
             raise CommandFailed(
-                f"Copies of {destination} are not deleted yet, and the server retries: {entries[0].get('error')}"
+                f"The copies at {destination} are not deleted yet; the server keeps retrying: {entries[0].get('error')}"
             )
         if len(entries) != count:
             count = len(entries)
@@ -202,7 +202,7 @@ or from standard input or a prompt (-), and never from the command line.
 )
 DELETE: Final = Command(
     "[options] TYPE/NAME",
-    """Deletes a sync destination, and waits until it is gone.
+    """Deletes a sync destination, and waits for the deletion to complete.
 
     $ vault sync destination delete -purge -yes aws-sm/shop""",
     _delete_destination,

@@ -58,11 +58,11 @@ def _run_takeover(context: Context) -> int:
     else:
         print_value(context, result.report)
     for path in sorted(consents - {entry["path"] for entry in result.report["omitted"]}):
-        context.streams.print_stderr(f'Warning: the consent to "{escape_controls(path)}" matches no omission.')
+        context.streams.print_stderr(f'Warning: -omit "{escape_controls(path)}" does not match any omitted path.')
     is_confirmed = flags.get_bool("yes")
     if is_confirmed and result.missing_consents:
         paths = "".join(f"\n  {path}" for path in result.missing_consents)
-        raise CommandFailed(f"Nothing was written. These omissions need consent with -omit:{paths}", EXIT_FAILED)
+        raise CommandFailed(f"Nothing was written. These omissions must be accepted with -omit:{paths}", EXIT_FAILED)
     print_note = context.streams.print_line if is_table else context.streams.print_stderr
     for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
         print_note(line)
@@ -155,7 +155,7 @@ def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
 TAKEOVER: Final = Command(
     "[options] -config=PATH -from-snapshot=FILE",
     """Converts the backup of a Vault or OpenBao cluster into the empty storage of a new node. The unseal
-keys, secrets and credentials stay valid. What cannot be carried is omitted, which needs consent.
+keys, secrets and credentials stay valid. Data that cannot be converted must be skipped with -omit.
 The new cluster changes no external system until it is activated. Unseal keys are prompted for,
 or read one per line from standard input.
 
@@ -163,24 +163,28 @@ Print the plan, which writes nothing:
 
     $ vault operator takeover -config=server.hcl -from-snapshot=backup.snap
 
-Write the result, and consent to what the plan omits:
+Write the result, and accept the omissions in the plan:
 
     $ vault operator takeover -config=server.hcl -from-snapshot=backup.snap -yes -omit=alicloud/
 
-For auto-unseal, or for a storage other than Raft, name the old server's configuration. Stop that
+For auto-unseal, or a storage backend other than Raft, pass the old server's configuration. Stop that
 server before its storage is read:
 
     $ vault operator takeover -config=server.hcl -from-config=/etc/vault.d/vault.hcl
 
-Exit codes: 0 written, 2 a plan, 1 an error. After 1 or 2, the storage is still empty.""",
+Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is still empty.""",
     _run_takeover,
     flags=(
         FORMAT,
         Flag("config", "The configuration of the first new node. Its storage must be empty.", kind="strings"),
-        Flag("from-config", "The old configuration, for its seal and, without a snapshot, storage.", kind="strings"),
+        Flag(
+            "from-config",
+            "The old server's configuration. Provides the seal, and the storage if no snapshot is given.",
+            kind="strings",
+        ),
         Flag("from-snapshot", "A Raft snapshot of the old cluster."),
-        Flag("omit", "Consent to one omission, by its exact path in the report. May be repeated.", kind="strings"),
-        Flag("omit-file", "A file with one such path on each line. May be repeated.", kind="strings"),
+        Flag("omit", "Accept one omission, by its exact path in the report. May be repeated.", kind="strings"),
+        Flag("omit-file", "A file with one -omit path per line. May be repeated.", kind="strings"),
         Flag("yes", "Write the result. Without this flag, the conversion runs and is discarded.", kind="bool"),
     ),
     has_client=False,

@@ -141,10 +141,10 @@ REVOKE: Final = Command(
         ACCESSOR,
         Flag(
             "mode",
-            '"orphan" leaves the token\'s children alone; "path" revokes every token created below a path.',
+            '"orphan" does not revoke child tokens; "path" revokes every token created below a path.',
             choices=("orphan", "path"),
         ),
-        Flag("self", "Revoke the token in use.", kind="bool"),
+        Flag("self", "Revoke the current token.", kind="bool"),
     ),
     arguments_max=MANY,
 )

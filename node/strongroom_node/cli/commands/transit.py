@@ -81,7 +81,7 @@ options are those of the API, such as the type.
     arguments_max=MANY,
 )
 IMPORT_VERSION: Final = IMPORT._replace(
-    help="""Adds key material that you have as the next version of an imported transit key.
+    help="""Imports your own key material as the next version of an imported transit key.
 
     $ vault transit import-version transit/keys/orders @orders-2.key""",
     run=_import_version,

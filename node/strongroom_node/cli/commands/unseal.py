@@ -32,8 +32,8 @@ JOIN_STARTED_NOTICE: Final = (
     "cluster's data. If it does not, check the active node's log."
 )
 SHARES_DISCARDED_HINT: Final = (
-    "These shares do not combine to the key: one was mistyped, belongs to another cluster, or is from "
-    "before or after a rekey. All submitted shares were discarded, so start again with the first."
+    "These shares do not reconstruct the key: one was mistyped, belongs to another cluster, or is from "
+    "before or after a rekey. All submitted shares were discarded, so enter them all again."
 )
 
 

@@ -87,7 +87,9 @@ def _report_growth(context: Context) -> int:
         return print_value(context, data)
     if "series" in data:
         return _print_series(context, data["series"], ("Tokens", "Leases", "Secrets", "Entities"))
-    context.streams.print_line(f"Changes{format_period(data)}:\n" if data["from"] else "There is no census yet.\n")
+    context.streams.print_line(
+        f"Changes{format_period(data)}:\n" if data["from"] else "No counts have been recorded yet.\n"
+    )
     rows = [
         [
             group["kind"],
@@ -98,7 +100,7 @@ def _report_growth(context: Context) -> int:
         ]
         for group in data["groups"]
     ]
-    context.streams.print_table(("Kind", "Path", "Number", "Change", "Newest Belong To"), rows)
+    context.streams.print_table(("Kind", "Path", "Number", "Change", "Top Recent Owner"), rows)
     return OK
 
 
@@ -119,7 +121,7 @@ def _report_stale(context: Context) -> int:
         ]
         context.streams.print_table(("Path", "Updated", "Last Read"), rows)
     else:
-        context.streams.print_line("No secret that this token may see is stale.")
+        context.streams.print_line("No stale secrets are visible to this token.")
     if data["truncated"]:
         context.streams.print_stderr(f"Stopped after {format_count(limit, 'result')}. Use -limit=0 to see all.")
     return OK
@@ -166,7 +168,12 @@ from "usage callers". Needs sudo on sys/usage/requests.
     _report_requests,
     flags=(
         FORMAT,
-        Flag("interval", '"minute", "hour" or "day".', default="hour", choices=("minute", "hour", "day")),
+        Flag(
+            "interval",
+            'Length of each interval: "minute", "hour" or "day".',
+            default="hour",
+            choices=("minute", "hour", "day"),
+        ),
         Flag("since", "Length of the period; by default the maximum: 1h, 24h or 30 days.", kind="duration"),
     ),
     arguments_max=1,
@@ -182,8 +189,8 @@ holds most of the new tokens and leases. Needs sudo on sys/usage/growth.
 )
 STALE: Final = Command(
     "[options] [PATH]",
-    """Lists the KV secrets that were neither read nor written for some days, in one mount or
-folder, or in all. An application with a cache may still depend on them. It lists only
+    """Lists the KV secrets that were not read or written in the last -days days, in one mount or
+folder, or in all mounts. An application with a cache may still depend on them. It lists only
 secrets that the token may see, and needs sudo on sys/usage/stale.
 
     $ vault usage stale -days=365 secret/""",

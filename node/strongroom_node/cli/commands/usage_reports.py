@@ -67,7 +67,7 @@ def report_omitted(context: Context, hidden_count: int, unlisted_count: int) -> 
     """Report how many requests are not listed. `unlisted_count` includes `hidden_count`."""
     if hidden_count:
         context.streams.print_stderr(
-            f"Not evaluated: {format_count(hidden_count, 'request')} to paths that this token may not see."
+            f"Not evaluated: {format_count(hidden_count, 'request')} to paths not visible to this token."
         )
     if unlisted_count > hidden_count:
         context.streams.print_stderr(

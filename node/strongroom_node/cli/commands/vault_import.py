@@ -46,7 +46,7 @@ overwritten. At the end, both servers are compared, including the values. The
 report lists what cannot be imported, and contains no values.
 
 With -follow, the command keeps copying changes. Ctrl-C or SIGTERM then starts
-a last round and the comparison.
+a final round and the comparison.
 
 The VAULT_* variables and the HTTP options apply only to the target.
 
@@ -81,9 +81,9 @@ def _check_flags(context: Context) -> None:
         if flags.is_set(name):
             raise UsageFailed(f"-{name} does not apply to an import, which sends many requests")
     if flags.get_bool("follow") and not flags.get_bool("yes"):
-        raise UsageFailed("-follow needs -yes; leave out both to see the plan")
+        raise UsageFailed("-follow requires -yes; omit both to see the plan")
     if flags.is_provided("interval") and not (flags.get_bool("follow") and flags.get_int("interval") > 0):
-        raise UsageFailed("-interval needs -follow, and must be positive")
+        raise UsageFailed("-interval requires -follow, and must be positive")
     paths = [os.path.realpath(flags.get_string(name)) for name in ("state", "report", "from-token-file")]
     if len(set(paths)) < len(paths):
         raise UsageFailed("-state, -report and -from-token-file must be three different files")
@@ -154,7 +154,7 @@ async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServe
     def request_stop() -> None:
         for number in _STOP_SIGNALS:
             loop.remove_signal_handler(number)
-        log("finishing with a last round and the comparison; interrupt again to stop now")
+        log("running a final round and comparing both servers; interrupt again to stop now")
         stop.set()
 
     def refresh_token() -> None:
@@ -174,7 +174,7 @@ def _format_verdict(context: Context, report: Body) -> str:
     elif report["pending"]:
         verdict = "Compared both servers: the source has changed since the last round. Run the command again."
     else:
-        verdict = "Compared both servers: equal, except as listed."
+        verdict = "Compared both servers: they match, except as listed."
     return f"{verdict} Full report: {context.flags.get_string('report')}"
 
 
@@ -190,7 +190,7 @@ IMPORT: Final = Command(
         Flag("state", "The file that records what was copied. Keep it until the cutover.", default="import.state"),
         Flag("yes", "Import instead of only printing the plan.", kind="bool"),
         Flag("from", "The source's address. Redirects are not followed.", section=_SOURCE_SECTION),
-        Flag("from-ca-cert", "A PEM file with the CA certificate that signed the source's.", section=_SOURCE_SECTION),
+        Flag("from-ca-cert", "A PEM file with the CA certificate used to verify the source.", section=_SOURCE_SECTION),
         Flag("from-ca-path", "A directory of PEM files with CA certificates for the source.", section=_SOURCE_SECTION),
         Flag("from-client-cert", "A PEM file with a client certificate for the source.", section=_SOURCE_SECTION),
         Flag("from-client-key", "A PEM file with that certificate's private key.", section=_SOURCE_SECTION),
@@ -198,7 +198,7 @@ IMPORT: Final = Command(
         Flag("from-tls-server-name", "The name to expect in the source's certificate.", section=_SOURCE_SECTION),
         Flag(
             "from-tls-skip-verify",
-            "Do not check the source's certificate. Unsafe.",
+            "Disable verification of the source's TLS certificate. This is insecure.",
             kind="bool",
             section=_SOURCE_SECTION,
         ),

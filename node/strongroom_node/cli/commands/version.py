@@ -47,7 +47,7 @@ def _print_version_history(context: Context) -> int:
 VERSION: Final = Command("", "Prints the version of this program.", _print_version, has_client=False)
 VERSION_HISTORY: Final = Command(
     "[options]",
-    "Prints the versions the server has run, and since when.",
+    "Prints the versions the server has run, with their installation times.",
     _print_version_history,
     flags=(FORMAT,),
 )

@@ -22,7 +22,7 @@ def build_report(drill: Body, load: LoadGenerator, verification: WriteVerificati
     if drill["state"] == "aborted":
         problems.append(f"the drill was aborted: {drill['abort_reason']}")
     elif drill["state"] != "completed":
-        problems.append(f"node {drill['node']} did not report back after the fault; check its log")
+        problems.append(f"node {drill['node']} did not respond after the fault; check its log")
     for keys, problem in (
         (verification.lost, "acknowledged writes are missing"),
         (verification.unverified, "acknowledged writes could not be read back"),
@@ -56,7 +56,7 @@ def format_report(report: Body) -> str:
     if report["successor"] not in {"", report["node"]}:
         lines.append(f"leader  {report['successor']} took over from {report['node']}")
     elif report["state"] == "completed":
-        hint = "; a longer silence (-seconds) causes one" if report["kind"] == "silence" else ""
+        hint = "; increase -seconds to trigger one" if report["kind"] == "silence" else ""
         lines.append(f"leader  {report['node']} is still active, so there was no lasting failover{hint}")
     lines.append("")
     if report["passed"]:

@@ -20,7 +20,7 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
     newest_record_time = source["newest_record"]
     product = f"{source['product']} {source['version']}".rstrip()
     index = f", Raft index {source['raft_index']:,}" if source["raft_index"] else ""
-    yield from _format_row("Source", f"{product}, cluster {source['cluster_name'] or 'without a name'}{index}")
+    yield from _format_row("Source", f"{product}, cluster {source['cluster_name'] or '(unnamed)'}{index}")
     yield from _format_row("As of", f"{newest_record_time} (its newest record)" if newest_record_time else "unknown")
     yield from _format_row("Records", _join_counts(report["records"]))
     yield from _format_row("Carried", _join_counts(report["items"]))
@@ -36,7 +36,7 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
 def describe_plan(result: Any, duration: str) -> Iterator[str]:
     """Yield the disk space and consents that a planned takeover needs. `result` is a `TakeoverResult`."""
     yield ""
-    yield f"This plan took {duration} and wrote nothing. The takeover takes about as long, plus the writing. It needs:"
+    yield f"Planning took {duration} and wrote nothing. The takeover takes about as long, plus write time. It needs:"
     for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):
         line = f"  {format_bytes(space.needed_bytes)} for {purpose}"
         if space.path:
@@ -44,7 +44,7 @@ def describe_plan(result: Any, duration: str) -> Iterator[str]:
             line += f" in {space.path}, where {format_bytes(space.free_bytes)} are free{warning}"
         yield line
     if count := len(result.missing_consents):
-        yield f"Review the omissions, and add -omit=PATH or -omit-file for those without consent ({count:,})."
+        yield f"Review the omissions, and accept the remaining ones ({count:,}) with -omit=PATH or -omit-file."
     yield "To write the storage, add -yes."
 
 
@@ -54,14 +54,14 @@ def describe_success(result: Any, duration: str) -> Iterator[str]:
     if result.target_seal == "shamir":
         unseal_instruction = f"Unseal it with {keys}."
     elif result.shares.threshold:
-        unseal_instruction = f"Its {result.target_seal} seal unseals it. Recovery needs {keys}."
+        unseal_instruction = f"It auto-unseals with the {result.target_seal} seal. Recovery needs {keys}."
     else:
-        unseal_instruction = f"Its {result.target_seal} seal unseals it. It has no recovery keys."
+        unseal_instruction = f"It auto-unseals with the {result.target_seal} seal. It has no recovery keys."
     yield ""
     yield f"Success! The storage was written in {duration}. Next:"
     yield f"  1. Start the server. {unseal_instruction}"
-    yield "  2. Join the other nodes, and test with real clients. On hold, the cluster changes no external system."
-    yield "  3. Unless this is a rehearsal, stop the old cluster for good, and run:"
+    yield "  2. Join the other nodes, and test with real clients. Until activation, no external system is changed."
+    yield "  3. Unless this is a rehearsal, stop the old cluster permanently, and run:"
     yield "     strongroom write -f sys/takeover/activate"
 
 

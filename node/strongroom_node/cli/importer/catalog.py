@@ -105,12 +105,12 @@ ENGINE_OMISSIONS: Final[dict[str, dict[str, str]]] = {
     "gcp": dict.fromkeys(("rolesets/", "static-accounts/", "impersonated-accounts/"), _GCP_ACCOUNT_REASON),
     "ldap": {"static-role/": _STATIC_ROLE_REASON, "library/": "library set: create it at the cutover"},
     "pki": {
-        "issuers/": "issuer, its key, certificates, and ACME and tidy settings: import the CA, or sign a new one",
+        "issuers/": "issuer, its key, certificates, and ACME and tidy settings: import the CA, or create a new one",
         "cel/roles/": _CEL_ROLE_REASON,
     },
-    "rabbitmq": {"config/connection": "the source does not return the connection: write it again"},
+    "rabbitmq": {"config/connection": "the source does not return the connection settings: configure them again"},
     "ssh": {
-        "config/ca": "the CA's private key: write your copy of it, or generate a CA and distribute it",
+        "config/ca": "the CA's private key: import your own copy, or generate a CA and distribute it",
         "issuers/": "SSH issuer: its private key is not returned, so import your copy under the same name",
     },
     "totp": {"keys/": "TOTP key: the source does not return it, so enroll again"},

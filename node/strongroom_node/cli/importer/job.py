@@ -92,7 +92,7 @@ class ImportJob:
                 changes, problems = await self.copy(progress)
                 log(f"{changes:,} changes copied, {problems:,} problems")
             except ImportFailed as error:
-                log(f"round failed and will be repeated: {error}")
+                log(f"round failed and will be retried: {error}")
             with suppress(TimeoutError):
                 await asyncio.wait_for(stop.wait(), interval_seconds)
         refresh()
@@ -102,7 +102,7 @@ class ImportJob:
         # A cutover moves a DNS name or a load balancer, after which a token would go to the wrong cluster.
         for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
             if await server.identify() != cluster_id:
-                raise ImportFailed(f"{server.address} now leads to another cluster than the {server.role}")
+                raise ImportFailed(f"{server.address} no longer points to the {server.role} cluster")
         migration = Migration(self._source, self._target, self._support, self._copied_digests)
         import_round = Round(self.state, mode, progress)
         await run_round(migration, import_round)

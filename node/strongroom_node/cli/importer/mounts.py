@@ -98,7 +98,10 @@ class Mounts(Collection):
         if name != TOKEN_PATH and mount_type not in supported_types:
             raise NotImportable(f"the type {mount_type} is not supported")
         if target is not None and target["type"] != source["type"]:
-            raise ItemFailed(f"this is {source['type']} on the source and {target['type']} on the target; move one")
+            raise ItemFailed(
+                f"the mount type is {source['type']} on the source but {target['type']} on the target;"
+                " move one of the mounts"
+            )
 
     def is_default(self, name: str, target: Body) -> bool:
         """Return whether this is the token auth method without tuning."""

@@ -34,7 +34,7 @@ class PasswordPolicies(Collection):
         """Read the policy's text."""
         response = await server.read(self.prefix + name)
         if response and response.get("expiration"):
-            raise NotImportable("the policy expires, and would not on the target")
+            raise NotImportable("the policy expires on the source, but would not expire on the target")
         return None if response is None else {"policy": response["policy"]}
 
 

@@ -25,7 +25,7 @@ _COLUMNS: Final = ("total", "created", "updated", "deleted", "equal", "pending",
 _SECTIONS: Final = {
     "pending": "Pending changes",
     "problems": "Problems (nothing was overwritten)",
-    "kept": "Kept as they are on the target",
+    "kept": "Left unchanged on the target",
     "warnings": "Warnings from the target",
     "omitted": "Cannot be imported",
 }

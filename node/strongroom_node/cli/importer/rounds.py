@@ -54,7 +54,7 @@ def _check_name(name: str) -> None:
     if name and not {"", ".", ".."}.isdisjoint(name.removesuffix("/").split("/")):
         raise ItemFailed("the name has an empty, '.' or '..' segment; rename it on the source")
     if name.endswith("/"):
-        raise ItemFailed("the source does not list this folder; check the policy of its token")
+        raise ItemFailed("cannot list this folder on the source; check the policy of its token")
 
 
 def _check_importable(collection: Collection, name: str, item_state: _ItemState, *, is_outdated: bool) -> None:
@@ -64,7 +64,7 @@ def _check_importable(collection: Collection, name: str, item_state: _ItemState,
             collection.check_importable(name, item_state.source, item_state.target)
     except NotImportable as error:
         if is_outdated and collection.grants_access:
-            raise ItemFailed(f"the target keeps an earlier copy, which may allow more; {error}") from error
+            raise ItemFailed(f"the target keeps an outdated copy, which may grant more access; {error}") from error
         raise
 
 
@@ -74,7 +74,7 @@ def _describe_status(status: Status, item_state: _ItemState, *, is_recorded: boo
         return item_state.describe_difference()
     causes = {
         Status.TARGET_CHANGED: "changed on the target",
-        Status.DIFFERENT: "the target did not store it unchanged",
+        Status.DIFFERENT: "the target returns different data than was written",
         Status.CONFLICT: "changed on both sides" if is_recorded else "already exists on the target",
     }
     return f"{causes[status]}: {item_state.describe_difference()}"
@@ -156,7 +156,7 @@ class Round:
             self._failed.append((collection, name))
         except (LookupError, TypeError, ValueError) as error:  # the message could repeat a value
             status = Status.FAILED
-            reason = f"a response has an unexpected form ({type(error).__name__})"
+            reason = f"unexpected response format ({type(error).__name__})"
         path = collection.locate(name)
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
@@ -188,7 +188,7 @@ class Round:
             collection, name, item_state, is_outdated=recorded_baseline is not None and status is Status.UPDATE
         )
         if status is Status.DELETE and not collection.can_delete:
-            return Status.TARGET_CHANGED, "deleted on the source; the import never deletes these"
+            return Status.TARGET_CHANGED, "deleted on the source; the import never deletes items of this kind"
         if status not in CHANGE_STATUSES:
             return status, _describe_status(status, item_state, is_recorded=recorded_baseline is not None)
         if self.mode is Mode.COPY:
@@ -234,5 +234,5 @@ class Round:
             servers = (collection.migration.source, collection.migration.target)
             values = [encode_canonical(await collection.read_values(server, name, source)) for server in servers]
             if values[0] != values[1]:
-                return Status.DIFFERENT, "the metadata is equal, but the values are not"
+                return Status.DIFFERENT, "the metadata matches, but the values differ"
         return Status.EQUAL, ""

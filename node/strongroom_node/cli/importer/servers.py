@@ -98,7 +98,7 @@ class ReadOnlyServer:
             raise ItemFailed(f"{self.role}: GET {path}: status {response.status}, {_NOT_VAULT_HINT}")
         data = body.get("data")
         if not isinstance(data, dict | None):
-            raise ItemFailed(f"the {self.role}'s response has no object as its data")
+            raise ItemFailed(f"the {self.role}'s response has a data field that is not an object")
         return data
 
     async def list_names(self, prefix: str) -> list[str]:

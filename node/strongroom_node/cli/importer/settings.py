@@ -125,7 +125,10 @@ class Settings(Collection):
             if not (field in _DEPRECATED_TOKEN_FIELDS and f"token_{field}" in source)
         }
         if rotation_fields := [field for field in _ROTATION_FIELDS if source.pop(field, None)]:
-            self.omit(name, f"{', '.join(rotation_fields)}: set it after the cutover, or both servers would rotate")
+            self.omit(
+                name,
+                f"{', '.join(rotation_fields)}: set it after the cutover, or both servers would rotate the credential",
+            )
         set_fields = {field for field, value in drop_empty(source).items() if value != _IMPLIED_DEFAULTS.get(field)}
         if unsupported_fields := sorted(set_fields - fields.keys() - _READ_ONLY_FIELDS):
             self.omit(name, f"settings that the target does not have: {', '.join(unsupported_fields)}")
@@ -254,7 +257,7 @@ class SSHRoles(Settings):
                 raise
         if issuer.get("issuer_name"):
             return {**role, "issuer_ref": issuer["issuer_name"]}
-        self.omit(name, "issuer_ref: the issuer will have another ID, so give it a name on the source")
+        self.omit(name, "issuer_ref: the issuer will have a different ID, so give it a name on the source")
         return role
 
 

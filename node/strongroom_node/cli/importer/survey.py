@@ -102,5 +102,7 @@ async def _report_omissions(migration: Migration, prefix: str, reasons: dict[str
                 names = await migration.source.list_names(prefix + path)
             except ItemFailed as error:
                 if not error.is_unsupported:
-                    migration.omissions.add((prefix + path, f"the source does not list this; if used: {reason}"))
+                    migration.omissions.add(
+                        (prefix + path, f"cannot list this path on the source; if it is in use: {reason}")
+                    )
         migration.omissions.update((prefix + path + name, reason) for name in names)

@@ -62,7 +62,7 @@ class TransitKeys(Collection):
     def check_importable(self, _name: str, source: Body, target: Body | None) -> None:
         """Reject a key that the source does not export, that the target cannot use, or that would replace another."""
         if not source.get("exportable"):
-            raise NotImportable("the key is not exportable: make it so, or re-encrypt its data with a new key")
+            raise NotImportable("the key is not exportable: set exportable=true, or re-encrypt its data with a new key")
         if not _SUPPORTED_TYPE.fullmatch(source["type"]):
             raise NotImportable(f"the key type {source['type']} is not supported")
         if source.get("soft_deleted"):
@@ -70,7 +70,7 @@ class TransitKeys(Collection):
         if source.get("convergent_encryption") and source.get("convergent_encryption_version") not in {-1, 3}:
             raise NotImportable("the key uses an old version of convergent encryption")
         if target is not None and (source["type"] != target["type"] or _have_diverged(source, target)):
-            raise ItemFailed("the target has another key of this name, or both sides have rotated it")
+            raise ItemFailed("the target has a different key with this name, or both sides have rotated it")
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Restore the key with all versions that the source exports."""
