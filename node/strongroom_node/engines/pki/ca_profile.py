@@ -48,7 +48,9 @@ _SUBJECT_FIELDS: Final[dict[str, Field]] = {
 FIELDS: Final[dict[str, Field]] = {
     **_SUBJECT_FIELDS,
     **name_constraints.FIELDS,
-    "max_path_length": Int("How many CAs may follow this one in a chain; any number if negative."),
+    "max_path_length": Int(
+        "Maximum number of intermediate CAs below this CA (pathLenConstraint); negative for no limit."
+    ),
     "key_usage": StringList("Key usages. A CA certificate always has CertSign and CRLSign too.", **_LIMITS),
     "ext_key_usage": StringList("Extended key usages that the CA is restricted to, by name.", **_LIMITS),
     "ext_key_usage_oids": StringList("Extended key usages that the CA is restricted to, by OID.", **_LIMITS),
@@ -162,7 +164,7 @@ def add_subject_key_id(extensions: Extensions, text: str) -> None:
     try:
         identifier = bytes.fromhex(text.replace(":", "").replace("-", ""))
     except ValueError:
-        raise BadRequest("cannot parse requested SKID value as hex: skid looks like 5d:88:b6:fd") from None
+        raise BadRequest("cannot parse requested SKID value as hex: expected a value such as 5d:88:b6:fd") from None
     if identifier:
         extensions[ExtensionOID.SUBJECT_KEY_IDENTIFIER] = der.encode_extension(x509.SubjectKeyIdentifier(identifier))
 

@@ -159,7 +159,9 @@ async def publish_missing_crls(engine: PKIEngine, *key_ids: str) -> list[str]:
         is_missing = issuer.stored.key in key_ids and load_crl_head(engine, ca_id) is None
         if is_missing and find_revocation_signer(engine, ca_id) is not None:
             error = await catch_external_failure(engine, ca_id, publish_crl(engine, ca_id))
-            warnings += [f"The CA's first CRL will be built as soon as its key can sign: {error}"] if error else []
+            warnings += (
+                [f"The CA's first CRL will be built as soon as its signing key is available: {error}"] if error else []
+            )
     return warnings
 
 

@@ -271,7 +271,7 @@ class PKIEngine(Engine):
         """Raise BadRequest if an older node of the cluster would misread a key, issuer or role of this key type."""
         if key_type == "mldsa" and not self.view.is_format_readable(MLDSA_FORMAT):
             raise BadRequest(
-                f"the key type mldsa needs storage format {MLDSA_FORMAT}, "
+                f"the key type mldsa requires storage format {MLDSA_FORMAT}, "
                 "which not all nodes of this cluster support yet: upgrade them first"
             )
 

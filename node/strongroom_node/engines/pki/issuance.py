@@ -62,7 +62,9 @@ async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "de
     if engine.find_issuer(reference) != engine.get_issuer_directory().find(fallback):
         path = f"issuer/{reference}/{request.relative.removeprefix('root/')}"
         if not await engine.system.is_allowed_at(request, path):
-            raise PermissionDenied(f"permission denied: issuer_ref in the body needs a policy that allows {path}")
+            raise PermissionDenied(
+                f"permission denied: setting issuer_ref in the request body requires a policy that allows {path}"
+            )
     return resolve_signing_issuer(engine, reference)
 
 

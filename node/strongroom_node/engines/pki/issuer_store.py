@@ -52,7 +52,10 @@ def check_name(directory: NameDirectory, path: str, name: str, own_id: str = "")
     if name == "default":
         raise BadRequest(f"reserved keyword 'default' can not be used as {kind} name")
     if not is_name(name):
-        raise BadRequest(f"{kind} name contained invalid characters: letters, digits, `_`, and `.` and `-` inside")
+        raise BadRequest(
+            f"{kind} name contained invalid characters: use letters, digits, `_`, `.` and `-`, "
+            "and do not start or end with `.` or `-`"
+        )
     if directory.find(name) not in {None, own_id}:
         raise BadRequest(f"{kind} name already in use")
     return name

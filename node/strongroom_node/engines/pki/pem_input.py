@@ -39,7 +39,7 @@ def explain_missing_pem(text: str, field: str) -> str:
     if "-----BEGIN " not in text:
         return f'{field} must be in PEM, which starts with "-----BEGIN"'
     if "\\n" in text:
-        return f'{field} has the two characters "\\n" in place of line breaks'
+        return f'{field} contains literal "\\n" sequences instead of line breaks'
     if "Proc-Type: 4,ENCRYPTED" in text:
         return f"{field} has a private key that is encrypted with a password"
     return f"{field} has a PEM block that is truncated, or is not base64"
@@ -58,7 +58,7 @@ def select_block(text: str, field: str, labels: Collection[str], error: str) -> 
         raise BadRequest(f"{error}: {explain_missing_pem(text, field)}")
     block = next((candidate for candidate in blocks if candidate.label in labels), blocks[0])
     if block.label not in labels and (description := describe_label(block.label)):
-        raise BadRequest(f"{error}: {field} holds {description}, not {describe_label(next(iter(labels)))}")
+        raise BadRequest(f"{error}: {field} contains {description}, not {describe_label(next(iter(labels)))}")
     return block
 
 

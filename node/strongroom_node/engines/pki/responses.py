@@ -56,8 +56,8 @@ IMPORTED: Final[Fields] = {
 CRL: Final[Fields] = {"crl": Text("The signed CRL.")}
 TIDY_STATUS: Final[Fields] = {
     "state": Text("State of the last tidy operation."),
-    "message": Text("What the operation is doing."),
-    "error": Text("Why the operation failed."),
+    "message": Text("Progress message of the operation."),
+    "error": Text("Error message, if the operation failed."),
     "pause_duration": Text("Pause between certificates."),
     "internal_backend_uuid": Text("UUID of the mount."),
 }

@@ -32,11 +32,11 @@ _ALREADY_EXPIRED: Final = (
 )
 SERIAL_CONFLICT: Final = (
     "a certificate from another CA with the same serial number is already revoked, and a mount "
-    "stores one revocation per serial number: this one is not revoked; import its issuer into a "
+    "stores one revocation per serial number: this certificate was not revoked; import its issuer into a "
     "separate mount"
 )
 _NO_CRL_SIGNER_WARNING: Final = (
-    "The certificate is revoked, and OCSP reports that, but no issuer of its CA may sign a CRL."
+    "The certificate is revoked and OCSP reports it as revoked, but no issuer of its CA can sign a CRL."
 )
 
 
@@ -138,7 +138,11 @@ async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: s
         return [_NO_CRL_SIGNER_WARNING]
     error = await catch_external_failure(engine, ca_id, publish_if_pending(engine, ca_id, key))
     return (
-        [] if error is None else [f"The certificate is revoked, and the CRL will list it once its key signs: {error}"]
+        []
+        if error is None
+        else [
+            f"The certificate is revoked, and the CRL will list it once the issuer's signing key is available: {error}"
+        ]
     )
 
 

@@ -243,7 +243,8 @@ def _convert_to_dns_san(role: Role, name: str) -> str:
         return host
     raise IssuanceRejected(
         f"subject alternate name {name} is not a valid DNS name and cannot be included as a SAN",
-        "alt_names: a label has letters, digits and inner hyphens; underscores need enforce_hostnames=false",
+        "alt_names: a DNS label may contain only letters, digits and interior hyphens; "
+        "underscores require enforce_hostnames=false",
     )
 
 
@@ -279,7 +280,7 @@ def _find_key_violations(role: Role, key: KeySpec) -> Iterator[RuleViolation]:
         )
     elif key.type == "rsa" and key.bits < RSA_BITS_MIN:
         yield RuleViolation(
-            "RSA keys < 2048 bits are unsafe and not supported", f"key_bits: the CSR's key has {key.bits}"
+            "RSA keys < 2048 bits are unsafe and not supported", f"key_bits: the CSR's key has {key.bits} bits"
         )
     elif role.key_type != "any" and key.bits < role.key_bits:
         yield RuleViolation(
@@ -296,7 +297,7 @@ def _find_common_name_violations(
     kind = "email" if "@" in name else "hostname"
     rule = find_violation(name)
     if not rule and role.cn_validations and kind not in role.cn_validations:
-        rule = f"cn_validations: {kind} is not among them"
+        rule = f"cn_validations: {kind} is not in the list"
     if rule:
         yield RuleViolation(f"common name {name} not allowed by this role", rule)
 
@@ -380,16 +381,19 @@ def _check_allowed_domains(role: Role, name: ParsedName) -> str:
     if text in domains or name.mail_domain in domains:
         if role.allow_bare_domains:
             return ""
-        reason = f"allow_bare_domains: {name.text} is one of the domains, and the role has allow_bare_domains=false"
+        reason = f"allow_bare_domains: {name.text} is a bare allowed domain, and the role has allow_bare_domains=false"
     if parent := next(filter(domains.__contains__, _iter_parent_domains(name)), ""):
         if role.allow_subdomains:
             return ""
-        reason = reason or f"allow_subdomains: {name.text} is below {parent}, and the role has allow_subdomains=false"
+        reason = (
+            reason
+            or f"allow_subdomains: {name.text} is a subdomain of {parent}, and the role has allow_subdomains=false"
+        )
     if glob := globs.find(text):
         if role.allow_glob_domains:
             return ""
         reason = reason or f"allow_glob_domains: {name.text} matches {glob}, and the role has allow_glob_domains=false"
-    return reason or f"allowed_domains: {name.text} matches none of them"
+    return reason or f"allowed_domains: {name.text} does not match any allowed domain"
 
 
 def _find_serial_number_violations(role: Role, serial_number: str) -> Iterator[RuleViolation]:
@@ -403,7 +407,9 @@ def _find_other_san_violations(role: Role, texts: tuple[str, ...]) -> Iterator[R
     try:
         other_sans = [parse_other_san(text) for text in texts]
     except NameInvalid as error:
-        yield RuleViolation(f"could not parse requested other SAN: {error}", "other_sans: <oid>;UTF8:<value>")
+        yield RuleViolation(
+            f"could not parse requested other SAN: {error}", "other_sans: the format must be <oid>;UTF8:<value>"
+        )
         return
     if role.allowed_other_sans == ("*",):
         return
@@ -412,7 +418,7 @@ def _find_other_san_violations(role: Role, texts: tuple[str, ...]) -> Iterator[R
         patterns = [pattern for allowed_oid, pattern in allowed if allowed_oid == oid]
         if not patterns:
             yield RuleViolation(
-                f"other SAN OID {oid} not allowed by this role", f"allowed_other_sans: {oid} is not among them"
+                f"other SAN OID {oid} not allowed by this role", f"allowed_other_sans: OID {oid} is not in the list"
             )
         elif not matches_any(value, patterns):
             yield RuleViolation(
@@ -448,7 +454,7 @@ def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str)
         if text not in invalid and not is_address_allowed(text, role.allowed_ip_sans_cidr):
             yield RuleViolation(
                 f'the IP address "{text}" is not allowed in this role',
-                "allowed_ip_sans_cidr: the address is in none of the blocks",
+                "allowed_ip_sans_cidr: the address is not in any allowed CIDR block",
             )
 
 
@@ -456,7 +462,7 @@ def _find_uri_san_violations(role: Role, request: CertificateRequest) -> Iterato
     if request.uris and not role.allowed_uri_sans:
         yield RuleViolation(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {request.source}",
-            "allowed_uri_sans: it is empty",
+            "allowed_uri_sans: the list is empty",
         )
         return
     globs = GlobIndex(role.allowed_uri_sans if request.uris else ())
@@ -469,7 +475,8 @@ def _find_uri_san_violations(role: Role, request: CertificateRequest) -> Iterato
         elif len(uri) > URI_BYTES_MAX or not is_uri(uri):
             yield RuleViolation(
                 f'the provided URI Subject Alternative Name "{uri[:200]}" is not a valid URI',
-                f"uri_sans: a URI follows RFC 3986, has a scheme, and has at most {URI_BYTES_MAX} characters of ASCII",
+                "uri_sans: a URI must conform to RFC 3986, have a scheme, "
+                f"and be at most {URI_BYTES_MAX} ASCII characters long",
             )
 
 
@@ -494,7 +501,7 @@ def _find_fixed_limit_violations(
             f"The certificate's Not Before ({format_timestamp(validity.not_before)}) is {relation} "
             "the certificate's Not After "
             f"({format_timestamp(validity.not_after)})",
-            "not_before: it must be earlier than not_after",
+            "not_before: must be earlier than not_after",
         )
     names = (*candidate.hosts, *candidate.emails, *candidate.addresses, *candidate.uris)
     if len(names) > NAMES_MAX:

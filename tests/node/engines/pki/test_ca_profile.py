@@ -81,7 +81,7 @@ async def test_constraints_of_the_request_and_of_the_csr_both_apply(ca_mount):
     }
     assert set(combined.excluded_subtrees) == {DNS("x.b.test"), *CONSTRAINTS.excluded_subtrees}
     for disjoint in ({"permitted_dns_domains": "myshop.test"}, {"permitted_ip_ranges": "11.0.0.0/8"}):
-        with pytest.raises(BadRequest, match="nothing in common"):
+        with pytest.raises(BadRequest, match="do not overlap"):
             await sign(ca_mount, csr, use_csr_values=True, **disjoint)
 
 
@@ -196,5 +196,5 @@ async def test_issuer_ref_in_the_body_requires_access_to_the_signing_path_of_tha
         for token, issuer in ((restricted, "first"), (allowed, "second"), ("root", "second")):
             response = await node.request("update", f"pki/{path}", token, issuer_ref=issuer, **fields)
             assert load_issued(response).issuer.rfc4514_string() == f"CN={issuer}"
-        with pytest.raises(PermissionDenied, match="issuer_ref in the body"):
+        with pytest.raises(PermissionDenied, match="issuer_ref in the request body"):
             await node.request("update", f"pki/{path}", restricted, issuer_ref="second", **fields)

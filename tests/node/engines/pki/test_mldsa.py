@@ -106,6 +106,6 @@ async def test_no_key_issuer_or_role_is_stored_while_a_node_is_older(pki, monkey
         ("issuers/import/cert", {"pem_bundle": root["certificate"]}),
         ("roles/r", ROLE),
     ):
-        with pytest.raises(BadRequest, match="needs storage format 4"):
+        with pytest.raises(BadRequest, match="requires storage format 4"):
             await mount.request("update", path, fields)
     await store.close()

@@ -42,7 +42,7 @@ async def test_file_name_in_place_of_pem_gets_a_hint(error_for, path, field):
     [
         (CSR_FIELDS, OTHER.key_pem, "csr holds a private key, not a CSR"),
         (CSR_FIELDS, OTHER.pem, "csr holds a certificate, not a CSR"),
-        (CSR_FIELDS, CSR.replace("\n", "\\n"), "in place of line breaks"),
+        (CSR_FIELDS, CSR.replace("\n", "\\n"), "instead of line breaks"),
         (CSR_FIELDS, CSR[:200], "truncated"),
         (CERTIFICATE_FIELDS, CSR, "certificate holds a CSR, not a certificate"),
         (CERTIFICATE_FIELDS, OTHER.key_pem, "certificate holds a private key, not a certificate"),

@@ -52,7 +52,7 @@ async def new_account(call: ACMERequest) -> Response:
     with call.engine.view.transaction() as tx:
         existing_id = tx.get(thumbprint_key)
         if existing_id is None and call.data.get("onlyReturnExisting") is True:
-            raise ACMEProblem("accountDoesNotExist", "there is no account for this key")
+            raise ACMEProblem("accountDoesNotExist", "no account exists for this key")
         account_id = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
         account = _create_account(tx, call, account_id) if existing_id is None else ACCOUNTS.get(tx, account_id)
         if account is None or account.status != "valid":
@@ -114,7 +114,7 @@ def _verify_and_consume_eab(tx: Transaction, call: ACMERequest, document: Any) -
     eab_id = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
     binding = BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
     if binding is None or binding.directory != call.directory:
-        raise ACMEProblem("unauthorized", "there is no such external account binding for this directory")
+        raise ACMEProblem("unauthorized", "external account binding not found for this directory")
     verify_eab(document, binding.secret, call.key, f"{call.base}/new-account")
     BINDINGS.put(tx, str(eab_id), binding, None)
     return str(eab_id)
@@ -157,7 +157,7 @@ async def roll_over_key(call: ACMERequest) -> Response:
         or data.get("account") != account_url
         or inner_jws.header.get("url") != f"{call.base}/key-change"
     ):
-        raise ACMEProblem("malformed", "the inner request is not for this account")
+        raise ACMEProblem("malformed", "the account or url in the inner JWS does not match the request")
     if parse_jwk(data.get("oldKey")).thumbprint() != call.account.thumbprint:
         raise ACMEProblem("malformed", "oldKey is not the account's key")
     thumbprint = key.thumbprint()

@@ -102,13 +102,13 @@ async def resolve_allowed_addresses(name: str, config: Config) -> list[str]:
     else:
         candidates = await _resolve_with_system(name)
     if not candidates:
-        raise ACMEProblem("dns", f"{name} has no address")
+        raise ACMEProblem("dns", f"{name} did not resolve to an IP address")
     ranges = (config.validation_cidrs, config.challenge_permitted_ip_ranges, config.challenge_excluded_ip_ranges)
     allowed = [address for address in list(dict.fromkeys(candidates))[:ADDRESSES_MAX] if may_connect(address, *ranges)]
     if not allowed:
         raise ACMEProblem(
             "connection",
-            f"{name} has no address that validation may connect to; see validation_cidrs, "
+            f"{name} resolves only to addresses that are not permitted for challenge validation; see validation_cidrs, "
             "challenge_permitted_ip_ranges and challenge_excluded_ip_ranges in config/acme",
         )
     return allowed
@@ -229,7 +229,7 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
     except (KeyError, ValueError):
         has_default_port, host, path, default_port = False, "", b"", 0
     if not has_default_port or not host or url_parts.username is not None or b" " in path:
-        raise ACMEProblem("connection", "a redirect leads to another port, or is not an HTTP URL")
+        raise ACMEProblem("connection", "the redirect target is not an HTTP or HTTPS URL on the default port")
     tls = _create_unverified_context() if url_parts.scheme == "https" else None
     async with _connect_to_host(host, default_port, config, tls) as (reader, writer):
         host_header = f"[{host}]" if ":" in host else host

@@ -156,12 +156,12 @@ _CONFIG: Final[dict[str, Field]] = {
     "enabled": Bool("Whether ACME is enabled."),
     "default_directory_policy": Text("Policy of acme/directory: sign-verbatim for any name, role:<name>, or forbid."),
     "allowed_roles": StringList("Roles that may be used with ACME; * for all."),
-    "allowed_issuers": StringList("Issuers that may sign; * for all."),
+    "allowed_issuers": StringList("Issuers that may be used with ACME; * for all."),
     "allow_role_ext_key_usage": Bool(
         "Whether certificates get the role's extended key usages instead of only ServerAuth."
     ),
     "eab_policy": Text("When an external account binding (EAB) is required.", choices=EAB_POLICIES),
-    "max_ttl": Duration("Longest validity of a certificate, in addition to the role's limits. 90 days by default."),
+    "max_ttl": Duration("Maximum TTL of certificates; the role's limits also apply. Default: 90 days."),
     "challenge_permitted_ip_ranges": StringList("If set, challenge validation connects only to these CIDR blocks."),
     "challenge_excluded_ip_ranges": StringList("CIDR blocks that challenge validation never connects to."),
     "dns_resolver": Text("DNS resolver for challenge validation, such as 10.0.0.53:53. Default: the system's."),

@@ -58,7 +58,7 @@ def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
 def parse_jwk(document: object) -> Key:
     """Parse and validate an account's public JWK. Raises ACMEProblem."""
     if not isinstance(document, dict) or len(msgspec.json.encode(document)) > KEY_BYTES_MAX:
-        raise ACMEProblem("badPublicKey", "jwk is not a key, or is too large")
+        raise ACMEProblem("badPublicKey", "jwk is not a JSON object, or is too large")
     key_type = document.get("kty")
     if not isinstance(key_type, str) or key_type not in {"EC", "OKP", "RSA"} or "d" in document:
         raise ACMEProblem("badPublicKey", "jwk must be a public key of type EC, OKP or RSA")
@@ -109,5 +109,6 @@ def verify_eab(document: object, secret: bytes, key: Key, url: str) -> None:
     )
     if not is_valid or not hmac.compare_digest(parse_jwk(binding.decode_payload()).thumbprint(), key.thumbprint()):
         raise ACMEProblem(
-            "unauthorized", "the external account binding is not signed by its key, or not for this account"
+            "unauthorized",
+            "the external account binding has an invalid signature, or does not match this request or account key",
         )

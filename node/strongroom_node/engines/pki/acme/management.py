@@ -41,7 +41,7 @@ async def read_account(engine: PKIEngine, request: Request) -> Response | None:
         await asyncio.sleep(0)  # an order has up to 100 authorizations to read
     response = Response(data={**data, "orders": orders})
     if len(order_ids) > ORDERS_LISTED_MAX:
-        response.warn(f"The account has more than {ORDERS_LISTED_MAX} orders; only that many are shown.")
+        response.warn(f"The account has more than {ORDERS_LISTED_MAX} orders; the list is truncated.")
     return response
 
 
@@ -99,7 +99,7 @@ PATHS = (
         "acme/mgmt/account/keyid/{keyid}",
         fields={
             "keyid": Text("ID of the account."),
-            "status": Text("valid or revoked.", required=True, choices=_STATUSES),
+            "status": Text("New status of the account: valid or revoked.", required=True, choices=_STATUSES),
         },
         read=read_account,
         update=set_account_status,

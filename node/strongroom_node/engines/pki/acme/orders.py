@@ -257,7 +257,9 @@ async def finalize_order(call: ACMERequest) -> Response:
         if not isinstance(signing_key, ExternalKey):
             raise
         # Anyone may have an account, so the HSM's own error is not disclosed. The order stays ready.
-        raise ACMEProblem("serverInternal", f"the external key {signing_key.reference} did not sign") from error
+        raise ACMEProblem(
+            "serverInternal", f"the external key {signing_key.reference} failed to sign the certificate"
+        ) from error
     finalized_order = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
     order_key = f"{call.account_id}/{order_id}"
     with call.engine.view.transaction() as tx:
@@ -304,7 +306,7 @@ async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
     if csr_names != {name.value for name in order.identifiers} or sans.uris or sans.other_sans or sans.unsupported:
         raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
     if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
-        raise ACMEProblem("badCSR", "a certificate must not have the account's key (RFC 8555, section 11.1)")
+        raise ACMEProblem("badCSR", "the CSR's public key must differ from the account key (RFC 8555, section 11.1)")
     return csr
 
 

@@ -45,9 +45,12 @@ async def revoke(call: ACMERequest) -> Response:
     if match is None or match[0].der != certificate.der:
         raise ACMEProblem("malformed", "the certificate was not issued by this server")
     if not _is_owner(call, certificate):
-        raise ACMEProblem("unauthorized", "the certificate was issued to another account, and this is not its key")
+        raise ACMEProblem(
+            "unauthorized",
+            "the request must be signed by the account that ordered the certificate, or with the certificate's key",
+        )
     if call.engine.view.index_of(REVOKED + format_serial_key(certificate.serial_number)):
-        raise ACMEProblem("alreadyRevoked", "the certificate is revoked")
+        raise ACMEProblem("alreadyRevoked", "the certificate is already revoked")
     if call.account is None:
         await commit_nonce(call)
     await revoke_certificate(call.engine, *match, reason)
@@ -73,7 +76,7 @@ async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
     except (Base64Invalid, OverflowError):
         match, issuer = None, b""
     if match is None or decode_authority_key_id(match[0].extensions) != issuer:
-        return build_problem_response(engine, ACMEProblem("notFound", "there is no such certificate"))
+        return build_problem_response(engine, ACMEProblem("notFound", "certificate not found"))
     not_before, not_after = (
         int(time.timestamp()) for time in (match[0].not_valid_before_utc, match[0].not_valid_after_utc)
     )

@@ -178,14 +178,14 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
 def check_eab_policy(config: Config, account: ACMEAccount) -> None:
     """Raise ACMEProblem if an existing account lacks an external account binding that the mount requires."""
     if config.eab_policy == "always-required" and not account.binding:
-        raise ACMEProblem("unauthorized", "the account has no external binding, and this server requires one")
+        raise ACMEProblem("unauthorized", "the account has no external account binding, and this server requires one")
 
 
 def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, ACMEAccount]:
     account_id = kid.removeprefix(f"{base}/account/")
     account = ACCOUNTS.get(engine.view, account_id) if is_id(account_id) else None
     if account is None or account.directory != directory:
-        raise ACMEProblem("accountDoesNotExist", "there is no such account at this directory")
+        raise ACMEProblem("accountDoesNotExist", "account not found in this directory")
     if account.status != "valid":
         raise ACMEProblem("unauthorized", f"the account is {account.status}")
     return account_id, account

@@ -135,8 +135,8 @@ def _describe_issuer_crl(request: Request, der: bytes) -> Response:
     """Raise NotFound if there is no CRL. `vault pki health-check` skips such an issuer, but fails on empty PEM."""
     if not der:
         raise NotFound(
-            f"unable to find CRL for issuer: {request.fields['issuer_ref'][:64]}; an issuer needs its key and the "
-            "usage crl-signing"
+            f"unable to find CRL for issuer: {request.fields['issuer_ref'][:64]}; "
+            "the issuer must have a key and the crl-signing usage"
         )
     return Response(data={"crl": _encode_pem(der).decode()})
 
@@ -195,7 +195,7 @@ async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
     errors: list[RequestError] = []
     for ca_id, issuer in map_cas_to_issuers(engine).items():
         if find_revocation_signer(engine, ca_id) is None:
-            response.warn(f"no issuer of {issuer.certificate.subject} may sign CRLs")
+            response.warn(f"no issuer of {issuer.certificate.subject} has both a key and the crl-signing usage")
         elif error := await catch_external_failure(
             engine, ca_id, (publish_delta_crl if delta else publish_crl)(engine, ca_id)
         ):
@@ -277,7 +277,7 @@ def _parse_seconds(name: str, text: str) -> float:
 _FIELDS_RESET_IF_EMPTY: Final = ("expiry", "delta_rebuild_interval")
 _SHARED_CRL_REASON: Final = "all nodes of a cluster share one CRL, and there is no performance replication"
 _IGNORED_SETTINGS: Final = {
-    "max_crl_entries": "a CRL is stored in parts, so it may have any size and never blocks a revocation",
+    "max_crl_entries": "CRLs are stored in chunks, so their size is unlimited and never blocks a revocation",
     **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _SHARED_CRL_REASON),
 }
 _CONFIG: Final[dict[str, Field]] = {
@@ -291,7 +291,7 @@ _CONFIG: Final[dict[str, Field]] = {
     "ocsp_disable": Bool("Whether the OCSP responder is disabled."),
     "ocsp_expiry": Text("Validity period of an OCSP response."),
     **{
-        name: (Int if name == "max_crl_entries" else Bool)(f"Stored, but without effect: {reason}.")
+        name: (Int if name == "max_crl_entries" else Bool)(f"Stored, but has no effect: {reason}.")
         for name, reason in _IGNORED_SETTINGS.items()
     },
 }

@@ -64,7 +64,7 @@ def _is_certificate(block: Block) -> bool:
     if block.label == "ENCRYPTED PRIVATE KEY":
         raise BadRequest("the bundle has a private key that is encrypted with a password; decrypt it first")
     raise BadRequest(
-        "the bundle has a part that is neither a certificate nor a private key: "
+        "the bundle contains a PEM block that is neither a certificate nor a private key: "
         f"{describe_label(block.label) or 'a block'} ({block.label})"
     )
 
@@ -154,7 +154,7 @@ PATHS = (
         "intermediate/set-signed",
         fields={
             "certificate": Text(
-                "Certificates in PEM: the one for this mount's key first, then its chain.", syntax="file"
+                "Certificates in PEM: the signed intermediate certificate first, then its CA chain.", syntax="file"
             )
         },
         update=set_signed,

@@ -131,7 +131,9 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
     if request.get("require_matching_certificate_algorithms", False):
         key_types = [get_key_spec(certificate.public_key()).type for certificate in (root, issuer.certificate)]
         if key_types[0] != key_types[1]:
-            raise BadRequest(f"the certificate's key is of type {key_types[0]}, the issuer's of type {key_types[1]}")
+            raise BadRequest(
+                f"the certificate's key type ({key_types[0]}) does not match the issuer's key type ({key_types[1]})"
+            )
     copied_extensions = {
         oid: extension.encode() for oid, extension in root.extensions.items() if oid not in ISSUER_EXTENSIONS
     }
@@ -173,17 +175,19 @@ _INTERMEDIATE_FIELDS: Final[dict[str, Field]] = {
     "enforce_leaf_not_after_behavior": Bool(
         "Whether the issuer's `leaf_not_after_behavior` applies. Otherwise the validity is truncated to the issuer's."
     ),
-    "issuer_name": Ignored("the signed certificate is not imported; name the issuer on the mount that has its key"),
+    "issuer_name": Ignored(
+        "the signed certificate is not imported; set the issuer's name on the mount that holds its key"
+    ),
     "use_csr_values": Bool("Whether to copy the subject and extensions from the CSR."),
     "issuer_ref": Text(
-        "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+        "Signing issuer: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
     ),
 }
 _SELF_ISSUED_FIELDS: Final[dict[str, Field]] = {
-    "certificate": Text("The root in PEM.", required=True, syntax="file"),
-    "require_matching_certificate_algorithms": Bool("Whether its key must be of the issuer's type."),
+    "certificate": Text("The self-issued CA certificate in PEM.", required=True, syntax="file"),
+    "require_matching_certificate_algorithms": Bool("Whether the certificate's key type must match the issuer's."),
     "issuer_ref": Text(
-        "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+        "Signing issuer: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
     ),
 }
 

@@ -115,7 +115,8 @@ def _list_omitted_extensions(csr: CSR) -> list[str]:
         "Name Constraints": ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
     }
     return [
-        f"specified CSR contained a {name} extension that was ignored during issuance; sign-intermediate signs CAs"
+        f"specified CSR contained a {name} extension that was ignored during issuance; "
+        "use sign-intermediate to sign a CA certificate"
         for name, is_omitted in omitted.items()
         if is_omitted
     ]
@@ -128,7 +129,9 @@ async def _select_verbatim_role(engine: PKIEngine, request: Request) -> str:
     if name and not is_in_path:
         path = f"{request.relative}/{name}"
         if not await engine.system.is_allowed_at(request, path):
-            raise PermissionDenied(f"permission denied: role in the body needs a policy that allows {path[:300]}")
+            raise PermissionDenied(
+                f"permission denied: setting role in the request body requires a policy that allows {path[:300]}"
+            )
     return name
 
 
@@ -292,21 +295,25 @@ _COMMON_FIELDS: Final[dict[str, Field]] = {
     **FIELDS,
     **FORMAT_FIELDS,
     "role": Text("Name of the role.", of="roles"),
-    "issuer_ref": Ignored("the role chooses the issuer; use the path issuer/<ref>/... for another", default="default"),
+    "issuer_ref": Ignored(
+        "the role determines the issuer; use the path issuer/<ref>/... to override it", default="default"
+    ),
     "cert_metadata": Ignored("certificate metadata is a feature of Vault Enterprise, and is not stored"),
     "remove_roots_from_chain": Bool("Whether to omit the root from the chain."),
     "dry_run": Bool("Return what would be issued, or every reason for rejection, without issuing anything."),
 }
 _ISSUE_FIELDS: Final[dict[str, Field]] = {
     **_COMMON_FIELDS,
-    "key_type": Text("Type of the new key, if the role allows any.", options=("rsa", "ec", "ed25519", "mldsa")),
+    "key_type": Text(
+        "Type of the new key, if the role's key_type is `any`.", options=("rsa", "ec", "ed25519", "mldsa")
+    ),
     "key_bits": Int("Key size in bits; 0 for the key type's default."),
 }
 _SIGN_FIELDS: Final[dict[str, Field]] = {**_COMMON_FIELDS, "csr": CSR_FIELD}
 _VERBATIM_FIELDS: Final[dict[str, Field]] = {
     **_SIGN_FIELDS,
     "issuer_ref": Text(
-        "The issuer that signs, if the caller may also use issuer/<ref>/sign-verbatim.", of="issuers", label="Issuer"
+        "Signing issuer. The caller also needs access to issuer/<ref>/sign-verbatim.", of="issuers", label="Issuer"
     ),
     "key_usage": StringList("Key usages.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
     "ext_key_usage": StringList("Extended key usages, by name."),
@@ -318,10 +325,10 @@ _VERBATIM_FIELDS: Final[dict[str, Field]] = {
     ),
 }
 _ROLE_IN_BODY: Final[dict[str, Field]] = {
-    "role": Text("A role, if the caller may also use sign-verbatim/<role>.", of="roles")
+    "role": Text("Name of the role. The caller also needs access to sign-verbatim/<role>.", of="roles")
 }
 _ISSUER_FIELDS: Final[dict[str, Field]] = {
-    "issuer_ref": Text("The issuer that signs: `default`, its ID or its name.", of="issuers", label="Issuer")
+    "issuer_ref": Text("Signing issuer: `default`, its ID or its name.", of="issuers", label="Issuer")
 }
 
 

@@ -93,8 +93,8 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
             after = msgspec.structs.replace(after, manual_chain=chain)
         if after.revoked and ISSUING in after.usage:
             raise BadRequest(
-                "This issuer was revoked; unable to modify its usage to include certificate signing again. Name its "
-                "`usage` without issuing-certificates."
+                "This issuer was revoked; unable to modify its usage to include certificate signing again. "
+                "Remove issuing-certificates from `usage`."
             )
         if request.has("issuer_name") or not is_patch:
             rename_in_directory(tx, ISSUER_DIRECTORY, issuer_id, request.get("issuer_name", ""))
@@ -137,7 +137,7 @@ def _apply_request(issuer: Issuer, request: Request) -> Issuer:
         algorithm = request.fields["revocation_signature_algorithm"].lower()
         changes["revocation_signature_algorithm"] = _ALGORITHM_NAMES.get(algorithm, "")
         if algorithm and algorithm not in _ALGORITHM_NAMES:
-            raise BadRequest(f"Unknown signature algorithm value; known are {', '.join(ALGORITHMS)}")
+            raise BadRequest(f"Unknown signature algorithm value; valid values are {', '.join(ALGORITHMS)}")
     if any(request.has(field) for field in (*URL_LIST_NAMES, "enable_aia_url_templating")):
         urls = update_urls(issuer.addresses or CertificateURLs(), request, "enable_aia_url_templating")
         changes["addresses"] = None if urls == CertificateURLs() else urls
@@ -267,7 +267,9 @@ _FIELDS: Final[dict[str, Field]] = {
         choices=LEAF_BEHAVIORS,
     ),
     "usage": StringList("What the issuer may be used for: read-only, issuing-certificates, crl-signing, ocsp-signing."),
-    "manual_chain": StringList("The chain in responses: `self`, then IDs or names. Built automatically if empty."),
+    "manual_chain": StringList(
+        "CA chain to return in responses: `self`, then IDs or names. Built automatically if empty."
+    ),
     "revocation_signature_algorithm": Text("Signature algorithm for CRLs. Default: chosen by the key type."),
     "enable_aia_url_templating": Bool("Whether to expand templates such as `{{issuer_id}}` in the URLs."),
     **URL_FIELDS,

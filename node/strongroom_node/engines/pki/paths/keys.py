@@ -212,7 +212,7 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     ),
     "key_bits": Int("Key size in bits, or 44, 65 or 87 for mldsa; 0 for the key type's default.", default=0),
     "key_name": Text("Name of the key."),
-    "external_key_ref": Text("For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` of sys/external-keys."),
+    "external_key_ref": Text("For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` (see sys/external-keys)."),
     **dict.fromkeys(
         ("managed_key_id", "managed_key_name"),
         Ignored("Managed keys are not supported; use `kms` with external_key_ref."),
@@ -226,7 +226,7 @@ PATHS = (
         fields={"exported": Text("`internal`, `exported` to return the private key once, or `kms`."), **KEY_FIELDS},
         update=generate,
         response_fields=responses.NEW_KEY,
-        help="Generate a key, or with `kms` add an external one.",
+        help="Generate a key, or register an external key with `kms`.",
         title="Generate a key",
         shown_once=True,
     ),

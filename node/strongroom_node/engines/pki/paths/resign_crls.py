@@ -132,7 +132,7 @@ def _parse_extensions(value: object) -> Extensions:
             oid = x509.ObjectIdentifier(str(raw_extension.get("id", "")))
             content = decode_base64(str(raw_extension.get("value", "")))
         except (ValueError, Base64Invalid):
-            raise BadRequest("an extension needs an id, such as 1.2.3.4, and a value in base64") from None
+            raise BadRequest("an extension requires an id, such as 1.2.3.4, and a value in base64") from None
         if oid in _GENERATED_EXTENSIONS:
             raise BadRequest(f"the extension {oid.dotted_string} is reserved: it is added to the CRL automatically")
         if oid in parsed:
@@ -144,7 +144,7 @@ def _parse_extensions(value: object) -> Extensions:
 
 def _check_entry_count(length: int) -> None:
     if length > ENTRIES_MAX:
-        raise BadRequest(f"a CRL that is signed on request can have at most {ENTRIES_MAX} entries")
+        raise BadRequest(f"a CRL signed through this endpoint can have at most {ENTRIES_MAX} entries")
 
 
 async def _handle_signing_request(
@@ -216,7 +216,7 @@ _COMMON_FIELDS: Final[dict[str, Field]] = {
     "crl_number": Int("The CRL number."),
     "delta_crl_base_number": Int("Number of the base CRL for a delta CRL; -1 for a complete CRL.", default=-1),
     "next_update": Text("Validity period of the CRL.", default="72h"),
-    "format": Text("pem, or der for base64-encoded DER.", default="pem", options=("pem", "der")),
+    "format": Text("Output format: pem, or der for base64-encoded DER.", default="pem", options=("pem", "der")),
 }
 
 PATHS = (
@@ -238,7 +238,7 @@ PATHS = (
         fields={
             **_COMMON_FIELDS,
             "revoked_certs": AnyValue(
-                "Entries: serial_number, revocation_time and extensions of each.",
+                "Revoked certificates, each with serial_number, revocation_time and extensions.",
                 max_length=BULK_LENGTH_MAX,
                 max_items=ENTRIES_MAX,
             ),

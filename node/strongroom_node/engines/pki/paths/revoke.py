@@ -194,7 +194,7 @@ LEASE: Final = SecretType("pki", revoke=revoke_lease, is_local=True)
 
 _FIELDS: Final[dict[str, Field]] = {
     "serial_number": Text("Serial number of a stored certificate."),
-    "certificate": Text("The certificate in PEM, stored or not.", syntax="file"),
+    "certificate": Text("The certificate in PEM. It does not have to be stored in this mount.", syntax="file"),
 }
 
 PATHS = (

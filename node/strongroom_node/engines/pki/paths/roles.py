@@ -81,14 +81,16 @@ def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> Non
     if role.generate_lease:
         response.warn(_GENERATE_LEASE_WARNING)
     if role.key_type == "mldsa" and parse_key_usage(role.key_usage) & _ENCRYPTION_USAGES:
-        response.warn("an ML-DSA key only signs, and RFC 9881 forbids the other usages: set key_usage=DigitalSignature")
+        response.warn(
+            "ML-DSA keys support only signing, and RFC 9881 forbids the other usages: set key_usage=DigitalSignature"
+        )
     response.warnings += list_country_warnings(role)
 
 
 def validate_role(role: Role) -> Role:
     """Return the role in its stored form. Raises BadRequest for settings that no certificate could satisfy."""
     if sum(len(value) for value in msgspec.structs.astuple(role) if isinstance(value, tuple)) > ITEMS_MAX:
-        raise BadRequest(f"the lists of a role have more than {ITEMS_MAX} items in total")
+        raise BadRequest(f"the role's list fields have more than {ITEMS_MAX} items in total")
     if role.serial_number_source not in {"", "json-csr", "json"}:
         raise BadRequest(f"unknown serial_number_source {role.serial_number_source[:64]}: use json-csr or json")
     if role.ttl > role.max_ttl > 0:
@@ -151,38 +153,38 @@ def _parse_cn_validations(validations: tuple[str, ...]) -> tuple[str, ...]:
 
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the role."),
-    "backend": Ignored("the mount is the one in the path"),
+    "backend": Ignored("the mount is determined by the request path"),
     "issuer_ref": Text(
-        "The issuer that signs: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+        "Signing issuer: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
     ),
     # --- names
     "allowed_domains": StringList("Domains that certificates may be issued for.", common=True),
-    "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
+    "allowed_domains_template": Bool("Whether `allowed_domains` may contain identity templates."),
     "allow_globs_in_identity_templates": Bool("Whether an expanded identity template may contain a *."),
-    "allow_bare_domains": Bool("Whether a name may be one of the domains itself.", common=True),
+    "allow_bare_domains": Bool("Whether the bare domains in `allowed_domains` are allowed.", common=True),
     "allow_subdomains": Bool("Whether subdomains of the allowed domains are allowed.", common=True),
     "allow_glob_domains": Bool("Whether a * in an allowed domain is a glob pattern."),
     "allow_wildcard_certificates": Bool("Whether wildcard certificates are allowed.", default=True),
-    "allow_any_name": Bool("Whether every name is allowed."),
+    "allow_any_name": Bool("Whether any name is allowed."),
     "allow_localhost": Bool("Whether localhost is allowed.", default=True),
     "allow_token_displayname": Bool("Whether a name may be the display name of the caller's token."),
     "enforce_hostnames": Bool("Whether names must be host names or email addresses.", default=True),
     "require_cn": Bool("Whether a common name is required.", default=True),
     "cn_validations": StringList(
-        "What a common name may be: email, hostname, or disabled.", default=["email", "hostname"]
+        "Allowed formats of the common name: email, hostname, or disabled.", default=["email", "hostname"]
     ),
     "allow_ip_sans": Bool("Whether IP SANs are allowed.", default=True),
     "allowed_ip_sans_cidr": StringList("CIDR blocks that IP SANs must be in; any if empty."),
     "allowed_uri_sans": StringList("Patterns for allowed URI SANs; none is allowed if empty."),
-    "allowed_uri_sans_template": Bool("Whether `allowed_uri_sans` has identity templates."),
+    "allowed_uri_sans_template": Bool("Whether `allowed_uri_sans` may contain identity templates."),
     "allowed_other_sans": StringList("Patterns for allowed otherName SANs, as <oid>;UTF8:<pattern>; * for all."),
-    "allowed_serial_numbers": StringList("Patterns of serial numbers in the subject."),
+    "allowed_serial_numbers": StringList("Patterns for allowed serialNumber attributes in the subject."),
     "serial_number_source": Text(
         "Source of the subject's serial number: json-csr (the request, else the CSR) or json.",
         default="json-csr",
         options=("json-csr", "json"),
     ),
-    "allowed_user_ids": StringList("Patterns of user IDs in the subject."),
+    "allowed_user_ids": StringList("Patterns for allowed user IDs in the subject."),
     "use_csr_common_name": Bool("Whether to use the CSR's common name.", default=True),
     "use_csr_sans": Bool("Whether to use the CSR's SANs.", default=True),
     # --- validity

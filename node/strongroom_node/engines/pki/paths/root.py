@@ -172,7 +172,10 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     )
     response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
     if ExtensionOID.NAME_CONSTRAINTS in template.extensions or request.get("max_path_length", -1) >= 0:
-        response.warn("The CSR only requests its constraints: sign it with use_csr_values=true, or repeat them there.")
+        response.warn(
+            "The constraints in the CSR are not applied automatically: sign it with use_csr_values=true, "
+            "or set them again in the signing request."
+        )
     if engine.get_mount_urls().is_empty:
         response.warn(
             f"{NO_AIA_WARNING} Since this certificate is an intermediate, it might be useful to regenerate this "
@@ -192,14 +195,14 @@ _NEW_KEY_FIELDS: Final[dict[str, Field]] = {
         choices=_KEY_SOURCES,
         label="Private key",
     ),
-    "key_ref": Text("The key that is used: `default`, its ID or its name.", default="default", of="keys", label="Key"),
+    "key_ref": Text("Existing key to use: `default`, its ID or its name.", default="default", of="keys", label="Key"),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }
 _ROOT_FIELDS: Final[dict[str, Field]] = {
     **_NEW_KEY_FIELDS,
     "ttl": Duration(
-        "TTL of the CA, up to the mount's max lease TTL. It must outlast the certificates that it issues, "
+        "TTL of the CA, up to the mount's max lease TTL. The CA must outlive the certificates that it issues, "
         "so the default, the mount's default lease TTL, is usually too short.",
         common=True,
     ),

@@ -62,7 +62,8 @@ async def _list_serials(engine: PKIEngine, request: Request, prefix: str, keys_m
     response = listing([format_serial(int(key, 16)) async for key in pace(keys[:page_size], cost=0.2)])
     if response is not None and len(keys) > page_size and page_size == keys_max:
         response.warn(
-            f"these are the first {keys_max}: request the rest with after={format_serial(int(keys[page_size - 1], 16))}"
+            f"the list is truncated to {keys_max} entries: "
+            f"continue with after={format_serial(int(keys[page_size - 1], 16))}"
         )
     return response
 

@@ -355,8 +355,8 @@ def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTi
 
 _ZERO_INTERVAL_SECONDS: Final = 60
 """With an interval of 0, Vault tidies whenever its periodic function runs, which is once a minute."""
-_NO_DELAY_REASON: Final = "tidy works in small steps between other requests, so it needs no delay"
-_NO_REPLICATION_REASON: Final = "there is no performance replication"
+_NO_DELAY_REASON: Final = "tidy runs in small batches and yields to other requests, so it needs no delay"
+_NO_REPLICATION_REASON: Final = "performance replication is not supported"
 _NO_COUNTS_REASON: Final = "stored certificates are not counted; list `certs` or read `inventory`"
 _IGNORED_SETTINGS: Final = {
     "pause_duration": _NO_DELAY_REASON,
@@ -392,16 +392,16 @@ _OPTIONS: Final[dict[str, Field]] = {
     "page_size": Int("Accepted for compatibility: the page size is fixed."),
     "pause_duration": Text("Accepted for compatibility: tidy always yields to other requests."),
     "tidy_revocation_list": Bool("Former name of tidy_revoked_certs.", deprecated=True),
-    "tidy_revocation_queue": Bool(f"Without effect: {_NO_REPLICATION_REASON}."),
-    "tidy_cross_cluster_revoked_certs": Bool(f"Without effect: {_NO_REPLICATION_REASON}."),
-    "revocation_queue_safety_buffer": Duration(f"Without effect: {_NO_REPLICATION_REASON}."),
+    "tidy_revocation_queue": Bool(f"Has no effect: {_NO_REPLICATION_REASON}."),
+    "tidy_cross_cluster_revoked_certs": Bool(f"Has no effect: {_NO_REPLICATION_REASON}."),
+    "revocation_queue_safety_buffer": Duration(f"Has no effect: {_NO_REPLICATION_REASON}."),
 }
 _AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
     **_OPTIONS,
     "enabled": Bool("Whether auto-tidy is enabled."),
     "interval_duration": Duration("Interval between auto-tidy runs."),
-    "min_startup_backoff_duration": Duration(f"Without effect: {_NO_DELAY_REASON}."),
-    "max_startup_backoff_duration": Duration(f"Without effect: {_NO_DELAY_REASON}."),
+    "min_startup_backoff_duration": Duration(f"Has no effect: {_NO_DELAY_REASON}."),
+    "max_startup_backoff_duration": Duration(f"Has no effect: {_NO_DELAY_REASON}."),
     "maintain_stored_certificate_counts": Bool("Accepted for compatibility."),
     "publish_stored_certificate_count_metrics": Bool("Accepted for compatibility."),
 }
@@ -426,8 +426,8 @@ PATHS = (
         update=cancel,
         response_fields=responses.TIDY_STATUS,
         help="Cancel the running tidy operation.",
-        title="Cancel tidying",
-        button="Cancel tidying",
+        title="Cancel tidy",
+        button="Cancel tidy",
     ),
     Path(
         "config/auto-tidy",
@@ -435,7 +435,7 @@ PATHS = (
         read=read_auto_tidy,
         update=write_auto_tidy,
         help="Configure auto-tidy.",
-        title="Automatic tidying",
+        title="Auto-tidy",
         topics={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
     ),
 )

@@ -137,7 +137,7 @@ def get_key_spec(key: Any) -> KeySpec:
         return KeySpec(key_type, key.key_size if key_type == "rsa" else 0)
     if key_type == "mldsa":
         return KeySpec(key_type, get_parameter_set(key if isinstance(key, MLDSAPublicKey) else key.public_key()))
-    raise BadRequest("unknown key type: keys are rsa, ec on a NIST curve, ed25519 or mldsa")
+    raise BadRequest("unknown key type: supported types are rsa, ec on a NIST curve, ed25519 or mldsa")
 
 
 def encode_private_der(key: PrivateKey) -> bytes:
@@ -220,7 +220,7 @@ def parse_ca_key(block: Block) -> PrivateKey:
 def pin_external_key(reference: str, public: object) -> ExternalKey:
     """Check that an external key has the type and size of a CA key, and return it. Raises BadRequest."""
     if public is None:
-        raise BadRequest(f"the external key {reference} is symmetric; a CA needs a key that signs")
+        raise BadRequest(f"the external key {reference} is symmetric; a CA requires an asymmetric signing key")
     key_spec = get_key_spec(public)
     parse_key_spec(key_spec.type, key_spec.bits)
     return ExternalKey(reference, cast("PublicKey", public))

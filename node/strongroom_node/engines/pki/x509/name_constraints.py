@@ -135,7 +135,7 @@ def _intersect(left: Sequence[GeneralName], right: Sequence[GeneralName]) -> lis
     common = [name for name in left if any(_contains(other, name) for other in right)]
     common += [name for name in right if any(_contains(other, name) for other in left)]
     if not common:  # an empty list would permit everything
-        raise BadRequest("the permitted names of the request and those of the CSR have nothing in common")
+        raise BadRequest("the permitted subtrees of the request and of the CSR do not overlap")
     return common
 
 

@@ -139,7 +139,7 @@ def _choose_not_after(
     if requested.ttl and not_after_text:
         raise IssuanceRejected(
             "Either ttl or not_after should be provided. Both should not be provided in the same request.",
-            "ttl: it cannot be combined with not_after of the request or the role",
+            "ttl: cannot be combined with not_after of the request or the role",
         )
     ttl, max_ttl = requested.ttl or role.ttl or limits.ttl_default, role.max_ttl or limits.ttl_max
     warnings: tuple[str, ...] = ()

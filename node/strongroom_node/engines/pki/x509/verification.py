@@ -90,7 +90,9 @@ def load_public_key(key_info: der.Element) -> PublicKey:
     """Load an RSA, EC, Ed25519 or ML-DSA key from an untrusted SubjectPublicKeyInfo. Raises DERInvalid."""
     algorithm = decode_key_algorithm(key_info)
     if algorithm not in _KEY_ALGORITHMS:
-        raise der.DERInvalid(f"unknown key type {algorithm.dotted_string}: keys are RSA, EC, Ed25519 or ML-DSA")
+        raise der.DERInvalid(
+            f"unknown key type {algorithm.dotted_string}: supported types are RSA, EC, Ed25519 and ML-DSA"
+        )
     try:
         return cast("PublicKey", load_der_public_key(key_info.der))
     except (ValueError, UnsupportedAlgorithm):

@@ -415,7 +415,7 @@ async def test_new_order_does_not_read_earlier_orders(client, monkeypatch):
 
 async def test_redirect_to_an_invalid_hostname_is_an_acme_problem():
     """An invalid name never reaches the system resolver."""
-    with pytest.raises(ACMEProblem, match="has no address"):
+    with pytest.raises(ACMEProblem, match="did not resolve to an IP address"):
         await challenges.resolve_allowed_addresses("a..test", Config())
 
 
@@ -431,7 +431,7 @@ async def test_absolute_name_takes_precedence_over_the_dns_search_list(monkeypat
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     assert await challenges.resolve_allowed_addresses("shop.dev", Config()) == ["192.0.2.1"]
     assert await challenges.resolve_allowed_addresses("db.team", Config()) == ["10.0.0.3"], "there is no such domain"
-    with pytest.raises(ACMEProblem, match="has no address"):
+    with pytest.raises(ACMEProblem, match="did not resolve to an IP address"):
         await challenges.resolve_allowed_addresses("busy.dev", Config())
 
 

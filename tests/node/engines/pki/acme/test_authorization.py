@@ -139,7 +139,7 @@ async def test_order_stays_ready_while_the_external_key_cannot_sign(monkeypatch)
 
         hsm.is_down = True
         status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
-        assert (status, problem["detail"]) == (500, "the external key hsm:ca did not sign")
+        assert (status, problem["detail"]) == (500, "the external key hsm:ca failed to sign the certificate")
 
         hsm.is_down = False
         node.time += 60

@@ -179,7 +179,7 @@ async def test_issue_supports_pem_bundle_der_and_removing_roots(ca_mount, role):
 async def test_issuance_error_names_the_violated_role_rule(ca_mount, role):
     assert await expect_rejection(ca_mount, "not allowed by this role", common_name="example.com") == (
         "common name example.com not allowed by this role",
-        "allow_bare_domains: example.com is one of the domains, and the role has allow_bare_domains=false",
+        "allow_bare_domains: example.com is a bare allowed domain, and the role has allow_bare_domains=false",
     )
     await expect_rejection(ca_mount, "unknown role: none", "issue/none", common_name="a.example.com")
 

@@ -79,7 +79,7 @@ async def test_resign_crls_rejects_another_issuer_and_too_many_entries(ca_mount,
         ({"revoked_certs": [{"serial_number": "01", "revocation_time": EARLY}] * 2}, "duplicate serial number: 01"),
         ({"extensions": [{"id": "2.5.29.20", "value": "BQA="}]}, "reserved"),
         ({"extensions": [{"id": "1.2.3", "value": "BQA="}] * 2}, "duplicate extension id"),
-        ({"extensions": [{"id": "one", "value": "BQA="}]}, "an extension needs an id"),
+        ({"extensions": [{"id": "one", "value": "BQA="}]}, "an extension requires an id"),
     ],
 )
 async def test_invalid_sign_revocation_list_request_is_rejected(ca_mount, fields, reason):
