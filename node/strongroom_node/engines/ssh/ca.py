@@ -50,7 +50,7 @@ def _is_generated(request: Request) -> bool:
     has_keys = bool(request.get("private_key") or request.get("public_key"))
     if request.get("external_key_ref"):
         if has_keys or request.get("generate_signing_key") or request.has("key_type") or request.get("key_bits"):
-            raise BadRequest("external_key_ref excludes the fields that generate or import a key")
+            raise BadRequest("external_key_ref cannot be combined with the fields that generate or import a key")
         return False
     is_generated = bool(request.get("generate_signing_key", not has_keys))
     if is_generated and has_keys:
@@ -153,7 +153,9 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
     "private_key": Text("The private key in PEM.", secret=True, syntax="file"),
     "public_key": Text("The public key in OpenSSH format.", syntax="file"),
-    "external_key_ref": Text("A key in an HSM or a KMS to use instead: CONFIG:KEY below sys/external-keys/configs."),
+    "external_key_ref": Text(
+        "Reference to a signing key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs)."
+    ),
     "managed_key_id": _MANAGED_KEY,
     "managed_key_name": _MANAGED_KEY,
 }

@@ -121,7 +121,9 @@ def find_issuer_with_key(tx: Transaction, stored: StoredCA) -> Issuer | None:
 def require_same_location(existing: StoredCA, stored: StoredCA) -> None:
     """Raise BadRequest if the two records differ in `external_key_ref`: a key never moves into or out of an HSM."""
     if existing.external_key_ref != stored.external_key_ref:
-        raise BadRequest(f"the issuer {existing.id} has this key, with another external_key_ref: delete it first")
+        raise BadRequest(
+            f"issuer {existing.id} already uses this key with a different external_key_ref: delete that issuer first"
+        )
 
 
 def require_issuer(source: StorageView | Transaction, reference: str) -> Issuer:
@@ -155,13 +157,13 @@ def put_default_issuer(tx: Transaction, stored: StoredCA) -> None:
 def check_issuer_limit(tx: Transaction) -> None:
     """Raise BadRequest if the mount already has `ISSUERS_MAX` issuers."""
     if sum(1 for _ in iterate_issuers(tx)) >= ISSUERS_MAX:
-        raise BadRequest(f"a mount can have at most {ISSUERS_MAX} issuers: delete one that no longer signs")
+        raise BadRequest(f"a mount can have at most {ISSUERS_MAX} issuers: delete an unused issuer first")
 
 
 def require_issuer_format(view: StorageView) -> None:
     """Raise BadRequest while a node of the cluster would ignore `issuer_ref` and sign with the default issuer."""
     if not view.is_format_readable(_MULTIPLE_ISSUERS_FORMAT):
         raise BadRequest(
-            f"several or named SSH issuers need storage format {_MULTIPLE_ISSUERS_FORMAT}, "
+            f"multiple or named SSH issuers require storage format {_MULTIPLE_ISSUERS_FORMAT}, "
             "which not all nodes of this cluster support yet: upgrade them first"
         )

@@ -57,7 +57,10 @@ async def _warn_about_roles(engine: SSHEngine, response: Response, *references: 
     used_references = [role.issuer_ref for role in roles if isinstance(role, SigningRole)]
     for reference in references:
         if count := used_references.count(reference):
-            response.warn(f"{count} roles reference '{reference}', and cannot sign until it resolves again")
+            response.warn(
+                f"{count} roles reference '{reference}', "
+                "and cannot sign until an issuer with that name or ID exists again"
+            )
 
 
 async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
@@ -165,7 +168,10 @@ async def select_default(engine: SSHEngine, request: Request) -> Response | None
     if is_unchanged:
         response.warn("This issuer is already the default.")
     elif previous is not None:
-        response.warn(f"The previous default issuer was {previous.id}. Trust it until its certificates have expired.")
+        response.warn(
+            f"The previous default issuer was {previous.id}. "
+            "Keep trusting its public key until its certificates have expired."
+        )
     return response
 
 

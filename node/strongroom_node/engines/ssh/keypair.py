@@ -88,7 +88,7 @@ def parse_private_key(text: str) -> PrivateKey:
         raise BadRequest("could not parse private_key provided value: not an unencrypted key in PEM") from None
     is_curve_supported = not isinstance(private, ec.EllipticCurvePrivateKey) or private.curve.name in CURVE_NAMES
     if not isinstance(private, PrivateKey) or not is_curve_supported:
-        raise BadRequest("could not parse private_key provided value: not a type of key that signs certificates")
+        raise BadRequest("could not parse private_key provided value: unsupported key type for signing certificates")
     return private
 
 

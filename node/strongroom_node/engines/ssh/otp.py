@@ -178,7 +178,7 @@ PATHS = (
         fields={"ip": Text("IP address of the host.", required=True)},
         update=lookup_roles,
         where=Where.ANY,
-        response_fields={"roles": StringList("The roles that cover the address.")},
+        response_fields={"roles": StringList("Roles whose CIDR blocks include the IP address.")},
         help="List the roles that can generate OTPs for a host.",
         title="Find the roles for a host",
     ),

@@ -140,18 +140,20 @@ _FIELDS: Final[dict[str, Field]] = {
     "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
     "issuer_ref": Text(
-        "The issuer that signs: `default`, a name or an ID.", default=DEFAULT_REFERENCE, of="issuers", label="Issuer"
+        "Signing issuer: `default`, a name or an ID.", default=DEFAULT_REFERENCE, of="issuers", label="Issuer"
     ),
     "allow_user_certificates": Bool(
         "Whether user certificates are allowed. A `ca` role needs user or host certificates.", common=True
     ),
     "allow_host_certificates": Bool("Whether host certificates are allowed."),
-    "allow_empty_principals": Bool("Whether a certificate may have no principals, which makes it valid for all."),
-    "allowed_users_template": Bool("Whether `allowed_users` has identity templates."),
-    "default_user_template": Bool("Whether `default_user` has identity templates."),
+    "allow_empty_principals": Bool(
+        "Whether a certificate may have no principals, which makes it valid for any principal."
+    ),
+    "allowed_users_template": Bool("Whether `allowed_users` may contain identity templates."),
+    "default_user_template": Bool("Whether `default_user` may contain identity templates."),
     "allowed_domains": Text("Allowed domains of hosts, comma-separated; * for all."),
-    "allowed_domains_template": Bool("Whether `allowed_domains` has identity templates."),
-    "allow_bare_domains": Bool("Whether a host name may be one of the allowed domains itself."),
+    "allowed_domains_template": Bool("Whether `allowed_domains` may contain identity templates."),
+    "allow_bare_domains": Bool("Whether host certificates may be issued for the bare domains in `allowed_domains`."),
     "allow_subdomains": Bool("Whether subdomains of the allowed domains are allowed."),
     "allow_user_key_ids": Bool("Whether requests may set the key ID."),
     "key_id_format": Text(
@@ -163,7 +165,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "default_extensions": KeyValue(
         "Default extensions. A terminal needs `permit-pty`, with an empty value.", common=True
     ),
-    "default_extensions_template": Bool("Whether values of `default_extensions` have identity templates."),
+    "default_extensions_template": Bool("Whether values of `default_extensions` may contain identity templates."),
     "allowed_user_key_lengths": Map("Allowed key types, each with its size in bits or a list of sizes; all if empty."),
     "ttl": Duration("Default TTL of certificates.", common=True),
     "max_ttl": Duration("Maximum TTL of certificates."),

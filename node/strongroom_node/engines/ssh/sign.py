@@ -240,8 +240,8 @@ _FIELDS: Final[dict[str, Field]] = {
     "valid_principals": Text("Usernames or host names that the certificate is valid for, comma-separated."),
     "ttl": Duration("TTL of the certificate. Default: the role's."),
     "key_id": Text("Key ID, if the role allows setting it."),
-    "critical_options": KeyValue("Critical options; the role's if not given."),
-    "extensions": KeyValue("Extensions; the role's if not given."),
+    "critical_options": KeyValue("Critical options. Default: the role's."),
+    "extensions": KeyValue("Extensions. Default: the role's."),
 }
 
 PATHS = (
@@ -253,7 +253,7 @@ PATHS = (
         response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),
-            "issuer_id": Text("ID of the issuer that signed."),
+            "issuer_id": Text("ID of the signing issuer."),
         },
         help="Sign an SSH key.",
         offered_if=({"key_type": ("ca",)},),
@@ -272,7 +272,7 @@ PATHS = (
         response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),
-            "issuer_id": Text("ID of the issuer that signed."),
+            "issuer_id": Text("ID of the signing issuer."),
             "private_key": Text("The private key. It cannot be read again.", secret=True),
             "private_key_type": Text("Type of the private key."),
         },

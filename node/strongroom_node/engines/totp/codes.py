@@ -35,7 +35,7 @@ async def validate_code(engine: TOTPEngine, request: Request) -> Response | None
     with engine.view.transaction() as tx:
         key = _require_key(KEYS.get(tx, name), request)
         if len(code) != key.totp.digits:
-            raise BadRequest(f"invalid number of digits for the code: it has {key.totp.digits}")
+            raise BadRequest(f"invalid number of digits for the code: expected {key.totp.digits}")
         periods = key.totp.find_periods(code, now)
         if periods.intersection(key.used):
             raise BadRequest("code already used; wait until the next time period")

@@ -164,8 +164,8 @@ PATHS = KEYS.paths(
         "account_name": Text("Name of the account that the key belongs to.", common=True),
         "period": Duration("How long a code is valid.", default=30),
         "algorithm": Text("Hash algorithm of the codes.", default="SHA1", choices=tuple(ALGORITHMS)),
-        "digits": Int("Digits of a code: 6 or 8.", default=6, choices=(6, 8)),
-        "skew": Int("How many periods before and after are accepted: 0 or 1.", default=1, choices=(0, 1)),
+        "digits": Int("Number of digits in a code: 6 or 8.", default=6, choices=(6, 8)),
+        "skew": Int("Number of periods of clock skew that validation allows: 0 or 1.", default=1, choices=(0, 1)),
         "qr_size": Int("Size of the QR code in pixels; 0 for none.", default=200),
         "url": Text(
             "An otpauth:// URL with the secret and settings, which override the other fields.", secret=True, common=True

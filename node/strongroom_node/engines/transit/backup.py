@@ -27,10 +27,10 @@ from strongroom_node.sdk.response import Response
 _RESTORE_ERROR_PREFIX: Final = "failed to restore the key: "
 _INCOMPATIBILITY_WARNINGS: Final = {
     "hmac": "OpenBao would restore this backup as an xchacha20-poly1305 key; read it with for_openbao=true instead",
-    "xchacha20-poly1305": "Vault lacks xchacha20-poly1305, and would restore this backup as an hmac key",
+    "xchacha20-poly1305": "Vault does not support xchacha20-poly1305, and would restore this backup as an hmac key",
     **dict.fromkeys(
         ("mldsa-44", "mldsa-65", "mldsa-87"),
-        "Vault would restore this backup as a key of another type; OpenBao reads it",
+        "Vault would restore this backup as a different key type; OpenBao restores it correctly",
     ),
 }
 
@@ -91,7 +91,7 @@ async def store_restored_key(
 ) -> None:
     """Store a decoded backup. Raises BadRequest for an invalid name, and `exists_error` unless `force` is set."""
     if not is_name(name):
-        raise BadRequest(f"{_RESTORE_ERROR_PREFIX}it has no valid key name")
+        raise BadRequest(f"{_RESTORE_ERROR_PREFIX}the key name is missing or invalid")
     engine.check_type_is_readable(key.kind)
     changes: dict[str, Any] = {"id": generate_key_id(), "restored": BackupStamp(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
@@ -118,7 +118,9 @@ PATHS = (
         "backup/{name}",
         fields={
             "name": Text("Name of the key.", of="keys"),
-            "for_openbao": Bool("Identify an hmac key as OpenBao does, instead of as Vault does."),
+            "for_openbao": Bool(
+                "Whether to encode the type of an hmac key with OpenBao's type number instead of Vault's."
+            ),
         },
         read=backup,
         where=Where.ACTIVE,

@@ -155,7 +155,7 @@ async def run_external_batch(
 ) -> tuple[list[Result], int]:
     """Process a batch like `run_batch`, with an external key. An outage of the HSM fails the whole request."""
     if len(items) > EXTERNAL_ITEMS_MAX:
-        raise BadRequest(f"a batch for an external key has at most {EXTERNAL_ITEMS_MAX} items")
+        raise BadRequest(f"a batch for an external key can have at most {EXTERNAL_ITEMS_MAX} items")
     results: list[Result] = []
     failed = 0
     for item in items:

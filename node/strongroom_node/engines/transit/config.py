@@ -166,7 +166,7 @@ PATHS = (
     ),
     Path(
         "cache-config",
-        fields={"size": Int("Number of keys; 0 for no limit.", default=0)},
+        fields={"size": Int("Maximum number of cached keys; 0 for no limit.", default=0)},
         read=read_cache_config,
         update=write_cache_config,
         help="Read and set the size of the key cache.",

@@ -218,7 +218,10 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
 ITEM_FIELDS: Final[dict[str, Field]] = {
     "context": Text("Context of a derived key, in base64."),
     "key_version": Int("Key version to use; 0 for the latest."),
-    "nonce": Ignored("Only Vault 0.6.1's convergent keys take a nonce; here it is part of the ciphertext."),
+    "nonce": Ignored(
+        "Only convergent keys from Vault 0.6.1 use this parameter; "
+        "the nonce is generated and included in the ciphertext."
+    ),
 }
 PADDING_FIELD: Final = Text("Padding of an RSA key: oaep or pkcs1v15.", default="oaep", choices=PADDING_SCHEMES)
 _ASSOCIATED_DATA_FIELD: Final = Text(
@@ -258,12 +261,12 @@ PATHS = (
             "plaintext": Text(
                 '"plaintext" to return the data key in plaintext too, or "wrapped" for only its ciphertext.',
                 choices=("plaintext", "wrapped"),
-                label="Form of the key",
+                label="Output type",
             ),
             "name": Text("Name of the key.", of="keys"),
             "associated_data": _ASSOCIATED_DATA_FIELD,
             "padding_scheme": PADDING_FIELD,
-            "bits": Int("Bits of the data key: 128, 256 or 512.", default=256),
+            "bits": Int("Size of the data key in bits: 128, 256 or 512.", default=256),
         },
         update=generate_data_key,
         where=Where.ANY,

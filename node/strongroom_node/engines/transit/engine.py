@@ -94,7 +94,7 @@ class TransitEngine(Engine):
         """Raise BadRequest if an older node of the cluster could not load a key of this type."""
         if key_type.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
             raise BadRequest(
-                f"a key of type {key_type.name} needs storage format {MLDSA_FORMAT}, "
+                f"a key of type {key_type.name} requires storage format {MLDSA_FORMAT}, "
                 "which not all nodes of this cluster support yet: upgrade them first"
             )
 

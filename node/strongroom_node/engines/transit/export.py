@@ -46,7 +46,7 @@ def _check_type(key: TransitKey, export_type: str) -> None:
     if export_type in _PRIVATE_TYPES and not key.exportable:
         raise BadRequest("private key material is not exportable")
     if key.kind.is_external and export_type in {"encryption-key", "signing-key"}:
-        raise BadRequest("an external key never leaves its HSM or KMS")
+        raise BadRequest("an external key cannot be exported from its HSM or KMS")
     if export_type == "encryption-key" and not key.kind.encrypts:
         raise BadRequest("encryption not supported for the key")
     if export_type == "signing-key" and not key.kind.signs:
@@ -103,7 +103,8 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     "type": Text(
-        "What to export.", choices=("encryption-key", "signing-key", "hmac-key", "public-key", "certificate-chain")
+        "Type of key to export.",
+        choices=("encryption-key", "signing-key", "hmac-key", "public-key", "certificate-chain"),
     ),
     "name": Text("Name of the key.", of="keys"),
 }
@@ -120,7 +121,7 @@ PATHS = (
     ),
     Path(
         "export/{type}/{name}/{version}",
-        fields={**_FIELDS, "version": Text("Number of a version, or latest.")},
+        fields={**_FIELDS, "version": Text("Version number, or `latest`.")},
         read=export,
         response_fields=responses.EXPORT,
         help="Export one version of a key.",

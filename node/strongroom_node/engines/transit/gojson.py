@@ -288,7 +288,7 @@ def _find_entry(
     entry = archive[index] if 0 <= index < len(archive) else None
     resolved = policy["keys"].get(str(version_number)) or entry
     if not isinstance(resolved, dict):
-        raise BadRequest(f"the backup lacks version {version_number}")
+        raise BadRequest(f"the backup is missing version {version_number}")
     return resolved
 
 
@@ -304,7 +304,7 @@ def _check_derivation(
     if not derived or key_type.family is not KeyFamily.AEAD:
         raise BadRequest("the backup enables convergent encryption for a key that does not support it")
     if _KDFS[_require_int(policy.get("kdf", 0))] != HKDF:
-        raise BadRequest("the backup's convergent encryption has a key derivation that is too short for it")
+        raise BadRequest("the backup enables convergent encryption, which requires the HKDF key derivation function")
     if any(_require_int(entry.get("convergent_version", 0)) != _CONVERGENT_VERSION for entry in entries):
         raise BadRequest("the backup's convergent encryption is of an older version, which is not supported")
 
@@ -381,7 +381,7 @@ def _read_mldsa_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
 
 def _read_ec_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if key_type.curve is None:
-        raise BadRequest("the backup has numbers for a key without a curve")
+        raise BadRequest("the backup has EC parameters for a key type that is not an EC key")
     numbers = ec.EllipticCurvePublicNumbers(_require_int(entry["ec_x"]), _require_int(entry["ec_y"]), key_type.curve)
     if entry.get("ec_d") is None:
         return VersionRecord(type=key_type.name, public=encode_public_der(numbers.public_key()))
@@ -399,7 +399,7 @@ def _read_rsa_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
         return VersionRecord(type=key_type.name, public=encode_public_der(public))
     d, (p, q) = _require_int(numbers["D"]), (_require_int(prime) for prime in numbers["Primes"])
     if max(number.bit_length() for number in (d, p, q)) > key_type.bits:
-        raise BadRequest(f"the backup has numbers that are too large for a key of type {key_type.name}")
+        raise BadRequest(f"the backup has RSA parameters that are too large for a key of type {key_type.name}")
     private_key = rsa.RSAPrivateNumbers(
         p,
         q,

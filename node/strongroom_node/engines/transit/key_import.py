@@ -164,7 +164,7 @@ async def _add_private_key(
         if stored.secret:
             raise BadRequest("private key imported, key version cannot be updated")
         if not imported_version.secret or imported_version.public != stored.public:
-            raise BadRequest("the private key does not belong to the public key of this version")
+            raise BadRequest("the private key does not match the public key of this version")
         put_version(tx, before, version_number, msgspec.structs.replace(stored, secret=imported_version.secret))
     await tx.commit()
 
@@ -238,7 +238,7 @@ PATHS = (
             **_SOURCE_FIELDS,
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES),
             "parameter_set": PARAMETER_SET_FIELD,
-            "derived": Bool("Whether every use of the key needs a context."),
+            "derived": Bool("Whether to enable key derivation, which requires a context in every operation."),
             "exportable": Bool("Whether the key may be exported. Cannot be undone."),
             "allow_plaintext_backup": Bool("Whether the key may be backed up in plaintext. Cannot be undone."),
             "allow_rotation": Bool("Whether the imported key may be rotated, which generates new versions."),
@@ -246,7 +246,7 @@ PATHS = (
             "context": Text("Not used.", deprecated=True),
         },
         update=import_key,
-        help="Import an external key.",
+        help="Import an externally generated key (BYOK).",
         offered_if=({"type": False},),
     ),
     Path(

@@ -268,9 +268,11 @@ MANAGED_KEY_FIELDS: Final = dict.fromkeys(
     ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; see external_key_ref.")
 )
 _HYBRID_FIELDS: Final = dict.fromkeys(
-    ("hybrid_key_type_ec", "hybrid_key_type_pqc"), Ignored("It applies to hybrid key types, which are not supported.")
+    ("hybrid_key_type_ec", "hybrid_key_type_pqc"), Ignored("Hybrid key types are not supported.")
 )
-EXTERNAL_KEY_FIELD: Final = Text("For a key of type external-key: CONFIG:KEY below sys/external-keys/configs.")
+EXTERNAL_KEY_FIELD: Final = Text(
+    "For type external-key: the key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs)."
+)
 TYPE_NAMES: Final = (*KEY_TYPES, VAULT_MLDSA_TYPE)
 PARAMETER_SET_FIELD: Final = Text("Parameter set of a key of type ml-dsa: 44, 65 or 87.")
 
@@ -281,8 +283,11 @@ PATHS = (
             "name": _NAME,
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES, common=True),
             "parameter_set": PARAMETER_SET_FIELD,
-            "derived": Bool("Whether every use of the key needs a context."),
-            "convergent_encryption": Bool("Whether equal plaintexts give equal ciphertexts; requires `derived`."),
+            "derived": Bool("Whether to enable key derivation, which requires a context in every operation."),
+            "convergent_encryption": Bool(
+                "Whether to enable convergent encryption (the same plaintext and context produce the same ciphertext); "
+                "requires `derived`."
+            ),
             "exportable": Bool("Whether the key may be exported. Cannot be undone."),
             "allow_plaintext_backup": Bool("Whether the key may be backed up in plaintext. Cannot be undone."),
             "auto_rotate_period": Duration(

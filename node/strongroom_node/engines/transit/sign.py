@@ -293,7 +293,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key.", of="keys"),
     "input": Text("The input data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "context": Text("Context of a derived key, in base64."),
-    "hash_algorithm": Text("sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, mldsa-mu or none.", default=HASH_DEFAULT),
+    "hash_algorithm": Text(
+        "Hash algorithm: sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, mldsa-mu or none.", default=HASH_DEFAULT
+    ),
     "algorithm": Text("Former name of hash_algorithm.", deprecated=True),
     "prehashed": Bool("Whether the input is already hashed."),
     "signature_algorithm": Text("RSA signature scheme: pss or pkcs1v15.", default="pss", options=("pss", "pkcs1v15")),
@@ -311,7 +313,7 @@ _VERIFY_FIELDS: Final[dict[str, Field]] = {
     "signature": Text("The signature to verify.", common=True),
     "hmac": Text("The HMAC to verify.", common=True),
     "cmac": Unsupported("CMAC keys are not supported; use an HMAC."),
-    "mac_length": Ignored("It applies to CMAC keys, which are not supported."),
+    "mac_length": Ignored("CMAC keys are not supported."),
 }
 _ALGORITHM: Final = Text("Hash algorithm; overrides the one in the body.")
 

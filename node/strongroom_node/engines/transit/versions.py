@@ -51,7 +51,7 @@ def generate_material(key_type: KeyType, key_size: int) -> VersionRecord:
         case KeyFamily.MLDSA:
             return build_private_key_record(key_type, PRIVATE_KEY_CLASSES[key_type.parameter_set].generate())
         case KeyFamily.EXTERNAL:
-            raise ValueError("an external key is not generated here")
+            raise ValueError("key material cannot be generated for an external key")
         case KeyFamily.RSA:
             return build_private_key_record(key_type, rsa.generate_private_key(PUBLIC_EXPONENT, key_type.bits))
 

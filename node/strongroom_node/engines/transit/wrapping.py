@@ -90,7 +90,9 @@ def unwrap_key(wrapping_key: RSAVersion, blob: bytes, algorithm: hashes.HashAlgo
             blob[:size], build_oaep_padding(algorithm)
         )
     except ValueError:
-        raise BadRequest("the ephemeral key does not decrypt: wrapped for another key, or with another hash") from None
+        raise BadRequest(
+            "failed to decrypt the ephemeral key: the wrong wrapping key or hash_function was used"
+        ) from None
     if len(ephemeral) != EPHEMERAL_BYTES:
         raise BadRequest("expected ephemeral AES key to be 256-bit")
     try:
@@ -127,7 +129,9 @@ def parse_key_material(key_type: KeyType, secret: bytes) -> VersionRecord:
     try:
         check_key_algorithm(secret)
     except ValueError:
-        raise BadRequest(f"error importing key: invalid key type: expected {key_type.name}, got another") from None
+        raise BadRequest(
+            f"error importing key: invalid key type: expected {key_type.name}, got a different type"
+        ) from None
     try:
         private = cast("PrivateKey", load_private_key(secret))
     except UNREADABLE:
@@ -230,7 +234,7 @@ def _wrap_versions(
 
 
 _BYOK_FIELDS: Final[dict[str, Field]] = {
-    "destination": Text("Name of the key to wrap for, of type RSA.", of="keys"),
+    "destination": Text("Name of the RSA key that wraps the exported key.", of="keys"),
     "source": Text("Name of the key to export.", of="keys"),
     "hash": Text(
         "OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.",
@@ -255,15 +259,15 @@ PATHS = (
         fields=_BYOK_FIELDS,
         read=export_wrapped,
         response_fields=responses.EXPORT,
-        help="Export a key, wrapped for another key.",
+        help="Export a key, wrapped with the destination key.",
         title="Export a wrapped key",
         offered_if=({"exportable": True, "soft_deleted": False},),
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",
-        fields={**_BYOK_FIELDS, "version": Text("Number of a version, or latest.")},
+        fields={**_BYOK_FIELDS, "version": Text("Version number, or `latest`.")},
         read=export_wrapped,
         response_fields=responses.EXPORT,
-        help="Export one version of a key, wrapped for another key.",
+        help="Export one version of a key, wrapped with the destination key.",
     ),
 )

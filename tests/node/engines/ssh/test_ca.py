@@ -55,7 +55,7 @@ async def test_invalid_or_unsupported_ca_key_is_rejected(ssh):
             await ssh.request("update", "config/ca", {**valid, "private_key": text})
     form = (Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     unsupported_curve = ec.generate_private_key(ec.SECP256K1()).private_bytes(*form).decode()
-    with pytest.raises(BadRequest, match="not a type of key that signs"):
+    with pytest.raises(BadRequest, match="unsupported key type for signing"):
         await ssh.request("update", "config/ca", {**valid, "private_key": unsupported_curve})
     for fields in ({"key_type": "dsa"}, {"key_bits": 1024}, {"key_bits": 1 << 20}, {"key_type": "ec", "key_bits": 255}):
         with pytest.raises(BadRequest):

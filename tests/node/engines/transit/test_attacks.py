@@ -240,7 +240,7 @@ async def test_backup_with_a_path_in_its_key_name_is_rejected(transit):
     for name in ("../../config", "a/b", "", "..", None, 5):
         document["policy"].update(name=name, storage_prefix="../../sys/")
         error = await transit.expect_error("update", "restore", backup=b64(json.dumps(document).encode()), force=True)
-        assert "no valid key name" in error
+        assert "key name is missing or invalid" in error
 
 
 # --- secrets in reprs and errors

@@ -195,7 +195,7 @@ async def test_backup_of_a_convergent_key_with_the_counter_kdf_is_rejected(trans
     await transit.key(derived=True, convergent_encryption=True, **BACKUP_ALLOWED)
     document = decode_backup(await read_backup(transit))
     document["policy"]["kdf"] = 0
-    assert "too short" in await transit.expect_error("update", "restore/x", backup=encode_backup(document))
+    assert "requires the HKDF" in await transit.expect_error("update", "restore/x", backup=encode_backup(document))
 
 
 @pytest.mark.parametrize(

@@ -178,7 +178,7 @@ async def test_malformed_wrapping_is_rejected(transit, wrap):
     for blob, error in (
         (b"", "too short"),
         (bytes(512), "too short"),
-        (bytes(560), "does not decrypt"),
+        (bytes(560), "failed to decrypt the ephemeral key"),
         (good[:512] + bytes(40), "cannot be unwrapped"),
         (good[:-8], "cannot be unwrapped"),
         (good[:-1], "cannot be unwrapped"),
@@ -190,7 +190,7 @@ async def test_malformed_wrapping_is_rejected(transit, wrap):
         "update", "keys/k/import", ciphertext=wrap(bytes(32), ephemeral_bytes=16)
     )
     error = await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32), mask=hashes.SHA1()))
-    assert "does not decrypt" in error
+    assert "failed to decrypt the ephemeral key" in error
     error = await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32)), hash_function="MD5")
     assert error == "unknown hash function: MD5"
 
@@ -242,7 +242,9 @@ async def test_public_only_key_encrypts_and_accepts_its_private_key_later(transi
     assert error == "requested version for signing does not contain a private part"
     path, data = "keys/k/import_version", {"version": 1}
     other = rsa.generate_private_key(65537, 2048)
-    assert "does not belong" in await transit.expect_error("update", path, ciphertext=wrap(to_der(other)), **data)
+    assert "does not match the public key" in await transit.expect_error(
+        "update", path, ciphertext=wrap(to_der(other)), **data
+    )
     assert "no such key version" in await transit.expect_error("update", path, ciphertext=wrap(to_der(RSA)), version=2)
     mac = await transit.post("hmac/k", input="aGk=")
     await transit.request("update", path, {"ciphertext": wrap(to_der(RSA)), **data})

@@ -97,5 +97,5 @@ async def test_no_key_is_stored_while_a_node_is_older(transit, store, monkeypatc
         ("keys/new/import", {"type": "mldsa-44", "public_key": pem}),
         ("restore/new", {"backup": backup}),
     ):
-        assert "needs storage format 4" in await transit.expect_error("update", path, **fields)
+        assert "requires storage format 4" in await transit.expect_error("update", path, **fields)
     await transit.key("new", type="ed25519")

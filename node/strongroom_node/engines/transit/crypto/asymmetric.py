@@ -249,7 +249,7 @@ def _select_prehash(options: SignatureOptions) -> utils.Prehashed | utils.NoDige
 def _describe_input_error(options: SignatureOptions) -> str:
     if options.hash is None:
         return "message too long for RSA key size"
-    return f"prehashed input must have the {options.hash.digest_size} bytes of its hash"
+    return f"prehashed input must be {options.hash.digest_size} bytes long, the digest size of the hash algorithm"
 
 
 class ECDSAVersion(SigningVersion):

@@ -120,7 +120,7 @@ class ExternalVersion:
     async def _check_pin(self) -> None:
         if self._is_pin_checked:
             return
-        replaced = f'the external key "{self._reference}" was replaced by another one under the same name'
+        replaced = f'the external key "{self._reference}" was replaced by a different key with the same name'
         if self._stored.public and await self._fetch_public_der() != self._stored.public:
             raise ExternalKeyReplaced(replaced)
         if self._stored.key_check:
@@ -135,4 +135,4 @@ class ExternalVersion:
 
 def _require_default_padding(padding: str | None) -> None:
     if padding and padding != "oaep":
-        raise BadRequest("an external key supports no padding_scheme but oaep")
+        raise BadRequest("external keys support only padding_scheme=oaep")
