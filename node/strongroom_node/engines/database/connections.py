@@ -69,27 +69,35 @@ FIELDS: Final[Mapping[str, Field]] = {
         ("socket_timeout", "connect_timeout", "server_selection_timeout"), Ignored("the engine's own timeouts apply")
     ),
     "password_authentication": Text(
-        "`password` to send passwords in plaintext, even if the database stores SCRAM verifiers."
+        "Set to `password` to send passwords in plaintext, even if the database stores SCRAM verifiers."
     ),
-    "reassign_to": Text("Role that gets the objects of revoked users; if empty, they stay with the locked user."),
+    "reassign_to": Text(
+        "Database role that takes ownership of revoked users' objects. If empty, the locked user keeps them."
+    ),
     "end_sessions": Bool("Whether revocation terminates all of a user's sessions, even those without privileges."),
-    "moved_from": StringList("Former servers, as host:port. Their users count as revoked if this server lacks them."),
+    "moved_from": StringList(
+        "Previous servers, as host:port. "
+        "A user created on one of them is considered revoked if it does not exist on the current server."
+    ),
     "rotation_period": Duration("Time between rotations of the root password."),
     "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "disable_automated_rotation": Bool("Whether to suspend rotation_period and rotation_schedule."),
     "skip_static_role_import_rotation": Bool("Default of skip_import_rotation for the connection's static roles."),
     "rotation_policy": Ignored("there are no rotation policies; a failed rotation is retried until it succeeds"),
-    "plugin_version": Text("Version of an external plugin. Default: the pinned, the unversioned or the latest one."),
+    "plugin_version": Text(
+        "Version of an external plugin. Default: the pinned version, else the unversioned plugin, "
+        "else the latest version."
+    ),
     "self_managed": Unsupported("static roles are rotated by the connection's user; provide a username and password"),
-    "auth_type": Unsupported("cloud IAM logins are not available; use a password or a client certificate"),
-    "service_account_json": Ignored("it is used only with auth_type=gcp_iam, which is not available", secret=True),
-    "use_private_ip": Ignored("it is used only with auth_type=gcp_iam, which is not available"),
-    "use_psc": Ignored("it is used only with auth_type=gcp_iam, which is not available"),
-    "hide_root": Bool("Whether `root-creds` never returns the password. Cannot be undone."),
+    "auth_type": Unsupported("cloud IAM authentication is not supported; use a password or a client certificate"),
+    "service_account_json": Ignored("requires auth_type=gcp_iam, which is not supported", secret=True),
+    "use_private_ip": Ignored("requires auth_type=gcp_iam, which is not supported"),
+    "use_psc": Ignored("requires auth_type=gcp_iam, which is not supported"),
+    "hide_root": Bool("Whether to prevent reading the root password from `root-creds`. Cannot be undone."),
     "max_connection_lifetime": Duration("Maximum lifetime of a session; 0 for unlimited."),
-    "max_open_connections": Int("Accepted without effect: all changes use one session."),
-    "max_idle_connections": Int("Accepted without effect: all changes use one session."),
+    "max_open_connections": Int("Accepted for compatibility and ignored: all statements run on a single connection."),
+    "max_idle_connections": Int("Accepted for compatibility and ignored: all statements run on a single connection."),
     "disable_escaping": Bool("Whether `password` is already percent-encoded for a PostgreSQL URL."),
 }
 
@@ -174,7 +182,7 @@ def _require_same_server(before: Config, after: Config) -> None:
     Changing to such a plugin would therefore lift the protection. Without `hide_root`, a Redis server may change its
     port, for which Terraform does not send the password again.
     """
-    hint = "provide the password too, because the stored one is never sent to another host"
+    hint = "provide the password again, because the stored password is never sent to a different host"
     if before.hide_root and parse_address(before).address.hosts != parse_address(after).address.hosts:
         raise BadRequest(f"hide_root is set: {hint}")
     if before.host and before.host != after.host:
@@ -218,7 +226,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         return await _write_external(engine, request, before, version)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     if plugin_name == registry.MONGODB and not engine.view.is_format_readable(MONGODB_FORMAT):
-        raise BadRequest(f"{plugin_name} needs storage format {MONGODB_FORMAT}: upgrade all nodes first")
+        raise BadRequest(f"{plugin_name} requires storage format {MONGODB_FORMAT}: upgrade all nodes first")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_decode = update_connection(before, request), True
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
@@ -295,7 +303,9 @@ def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -
     if config.password_authentication not in {"", "scram-sha-256", PLAINTEXT_AUTHENTICATION}:
         warnings.append("password_authentication is neither password nor scram-sha-256, and has no effect")
     if not config.host and (unused := sorted(HOST_FIELDS.keys() & request.fields.keys())):
-        warnings.append(f"{config.plugin_name} ignores {', '.join(unused)}: put these settings into connection_url")
+        warnings.append(
+            f"{config.plugin_name} ignores {', '.join(unused)}: set these options in connection_url instead"
+        )
     inapplicable_fields = (
         ("tls_server_name", "tls_skip_verify") if config.plugin_name == registry.MONGODB else ("write_concern",)
     )
@@ -335,7 +345,7 @@ async def _verify_connection(database: Database) -> None:
         is_replaced = isinstance(error, PasswordRejected) and database.config.replaced_password_hash
         reason = "; ".join([*error.messages, *([PASSWORD_REPLACED_HINT] if is_replaced else [])])
     except ssl.SSLCertVerificationError as error:  # an OSError whose errno is not a system error code
-        reason = f"its certificate is not trusted: {error.verify_message}"
+        reason = f"the server's certificate is not trusted: {error.verify_message}"
     except OSError as error:
         error_number = error.errno or 0
         reason = os.strerror(error_number).lower() if error_number > 0 else str(error) or "the connection timed out"

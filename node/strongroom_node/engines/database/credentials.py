@@ -264,7 +264,8 @@ async def _remove_batch(
             ):
                 hosts = ",".join(user["hosts"])
                 raise BadRequest(
-                    f"{username} was created on {hosts} and is not on {','.join(database.hosts)}: restore the old "
+                    f"{username} was created on {hosts} and does not exist on "
+                    f"{','.join(database.hosts)}: restore the old "
                     f"connection_url to revoke it, or write moved_from={hosts} if that server is no longer in use"
                 )
         await execute("remove", lambda session: session.delete_users([removal for _, removal in batch]))
@@ -315,8 +316,8 @@ PATHS = (
         response_fields={
             "username": Text("Name of the user."),
             "password": Text("Password of the user.", secret=True),
-            "rsa_private_key": Text("Private key of the user, for that credential type.", secret=True),
-            "client_certificate": Text("Certificate of the user, for that credential type."),
+            "rsa_private_key": Text("Private key of the user, for credential_type rsa_private_key.", secret=True),
+            "client_certificate": Text("Certificate of the user, for credential_type client_certificate."),
             "private_key": Text("Private key of client_certificate.", secret=True),
             "private_key_type": Text("Type of private_key."),
         },

@@ -99,7 +99,7 @@ class Database:
                     await self._session_lock.acquire()
             except TimeoutError:
                 raise Unavailable(
-                    f"the database is busy: its session was not available within {timeout_seconds:.0f} s"
+                    f"the database is busy: timed out after {timeout_seconds:.0f} s waiting for the connection"
                 ) from None
         try:
             yield deadline

@@ -81,7 +81,7 @@ class DatabaseEngine(Engine):
     def create_database_client(self, name: str, config: Config) -> Database:
         """Create a `Database` from a configuration, which need not be stored. Raises BadRequest."""
         if config.is_external:
-            raise BadRequest(f"this is not available for the external plugin {config.plugin_name}")
+            raise BadRequest(f"this operation is not supported for the external plugin {config.plugin_name}")
         plugin = registry.load_plugin(config.plugin_name)
         address = parse_address(config).address
         if any(host.startswith("/") for host, _ in address.hosts):  # the server may trust the node's system user

@@ -60,7 +60,10 @@ def update_external_connection(before: Config | None, request: Request, version:
     is_password_provided = details.get("password") == password and not config.root.next
     if is_password_protected and not is_password_provided and updated.details != config.details:
         # Any of the plugin's settings may name the server.
-        raise BadRequest("hide_root is set: provide the password too, because it is never sent to another host")
+        raise BadRequest(
+            "hide_root is set: provide the password again, "
+            "because the stored password is never sent to a different host"
+        )
     return select_period_or_schedule(updated, request)
 
 

@@ -92,7 +92,7 @@ class _RootRotation(_PluginRotation):
             return
         if not self._was_set:
             raise PasswordRejected
-        raise build_unknown_outcome_error("the new password does not log in; check root_rotation_statements")
+        raise build_unknown_outcome_error("login with the new password failed; check root_rotation_statements")
 
     async def _try_logins(self, new_password: str) -> tuple[bool, bool]:
         """Return whether the old password logs in, and whether the new one does."""

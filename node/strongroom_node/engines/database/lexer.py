@@ -222,7 +222,7 @@ class _Scanner:
 
     def _consume_unterminated(self, token: re.Match[str]) -> int:
         if not self._depth:
-            raise StatementInvalid(f"unterminated text that starts with {token[0]}")
+            raise StatementInvalid(f"unterminated quoted text starting with {token[0]}")
         # The code may be in another language, in which this character opens nothing.
         self._add_content(self._text[token.start() :], token[0][-1], has_escapes=False)
         return len(self._text)

@@ -101,7 +101,8 @@ class PasswordRotation:
             except (StatementRejected, PartlyApplied):
                 raise build_unknown_outcome_error(failure) from None
             self._rejection_reason = (
-                f"only the old password logs in, so it stays; check the rotation statements: {failure}"
+                "login with the new password failed, so the old password remains in use; "
+                f"check the rotation statements: {failure}"
             )
             raise PasswordRejected
         if is_root:  # the connection tries both passwords, and a wrong root password cannot be reset
@@ -124,6 +125,6 @@ class PasswordRotation:
 def build_unknown_outcome_error(cause: str) -> RotationOutcomeUnknown:
     """Return the error of a rotation that must keep both passwords."""
     return RotationOutcomeUnknown(
-        f"error setting credentials: {cause}; the password may have changed, so the old and the new one are both "
-        "stored until a retry succeeds"
+        f"error setting credentials: {cause}; the password may have changed, "
+        "so both the old and the new password are stored until a retry succeeds"
     )

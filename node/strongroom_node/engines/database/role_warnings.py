@@ -18,7 +18,7 @@ _REASSIGN_OWNED_WARNING: Final = (
 )
 _ACL_SIZE_WARNING: Final = (
     "GRANT ... ON ALL TABLES adds each user to the ACL of every table, which holds about 2400 "
-    "entries: grant to a group role once, and that role to the users"
+    "entries: grant the privileges to a group role and make the users members of that role"
 )
 
 _ON_ALL: Final = re.compile(r"\bON\s+ALL\s+\w+\s+IN\s+SCHEMA\b", re.IGNORECASE)

@@ -44,10 +44,13 @@ FIELDS: Final = {
     "default_ttl": Duration("Default lease TTL of users.", common=True),
     "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
     "credential_type": Text(
-        "password, or with an external plugin rsa_private_key or client_certificate.", default="password"
+        "Type of credential: password, rsa_private_key or client_certificate. The last two require an external plugin.",
+        default="password",
     ),
     "credential_config": KeyValue("Settings of the credential type, such as password_policy.", ignores_null=True),
-    "reassign_to": Text("Role that gets the objects of revoked users; overrides the connection's setting."),
+    "reassign_to": Text(
+        "Database role that takes ownership of revoked users' objects; overrides the connection's setting."
+    ),
 }
 
 
@@ -144,7 +147,7 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
         if not matches_any(name, config.allowed_roles):
             warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
         return warnings
-    missing = f'there is no connection "{role.db_name}" yet: check db_name, or write config/{role.db_name}'
+    missing = f'connection "{role.db_name}" does not exist: check db_name, or write config/{role.db_name}'
     for dialect in (POSTGRESQL, MYSQL):
         with suppress(StatementInvalid):
             return [missing, *check_fields(dialect)]

@@ -63,7 +63,7 @@ async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: 
     if config is None:
         raise NotFound
     if config.hide_root:
-        raise BadRequest("hide_root was set for this connection")
+        raise BadRequest("the root password cannot be read: hide_root is set for this connection")
     task, rotate_at = engine.system.task(ROTATE.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
     if task is None or task.at > rotate_at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:

@@ -83,7 +83,8 @@ class Statement:
         if fragment.name not in PLACEHOLDERS:
             if fragment.is_password:
                 raise StatementInvalid(
-                    f"the unknown placeholder {placeholder_text} would be the password: use {{{{password}}}}"
+                    f"the unknown placeholder {placeholder_text} would be used as a literal password: "
+                    f"use {{{{password}}}}"
                 )
             return placeholder_text  # such as an array literal
         if fragment.name not in values:

@@ -40,18 +40,23 @@ FIELDS: Final = {
     "db_name": Text("Name of the connection.", of="config", label="Connection", common=True),
     "username": Text("Existing user whose password is rotated.", common=True, ignores_null=True),
     "second_username": Text(
-        "Second user. The two alternate, so credentials stay valid until the rotation after the next."
+        "Second existing user. Rotations alternate between the two users, "
+        "so the previous credentials stay valid for one more rotation period."
     ),
     "rotation_period": Duration("Time between rotations.", common=True),
     "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "rotation_statements": StatementsField("Statements that rotate the password. Default: the plugin's.", syntax="sql"),
-    "credential_type": Text("password, or with an external plugin rsa_private_key.", default="password"),
+    "credential_type": Text(
+        "Type of credential: password, or rsa_private_key (requires an external plugin).", default="password"
+    ),
     "credential_config": KeyValue("Settings of the credential type, such as password_policy.", ignores_null=True),
     "skip_import_rotation": Bool("Whether to skip the initial rotation and start with `password`."),
     "password": Text("Current password of the user.", secret=True),
     "self_managed_password": Unsupported(
-        "users do not rotate their own passwords; give the connection a user that may change them", secret=True
+        "self-managed rotation is not supported; "
+        "configure the connection with a user that can change other users' passwords",
+        secret=True,
     ),
 }
 
@@ -285,7 +290,7 @@ PATHS = (
         response_fields={
             "username": Text("Name of the user."),
             "password": Text("Password of the user.", secret=True),
-            "rsa_private_key": Text("Private key of the user, for that credential type.", secret=True),
+            "rsa_private_key": Text("Private key of the user, for credential_type rsa_private_key.", secret=True),
             "ttl": Duration("Time until the next rotation."),
             "rotation_period": Duration("Interval between rotations."),
             "rotation_schedule": Text("Schedule of rotations."),

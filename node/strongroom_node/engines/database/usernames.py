@@ -43,6 +43,6 @@ def generate_username(
     if not name or len(name.encode()) > plugin.username_max:
         raise BadRequest(
             f"the username template generates a name of {len(name.encode())} bytes, but the database accepts "
-            f"1 to {plugin.username_max}: shorten its parts with truncate, the random one last"
+            f"1 to {plugin.username_max}: shorten it with truncate, leaving the random part intact if possible"
         )
     return GeneratedUsername(name, name != second_name)

@@ -77,7 +77,7 @@ async def find_managed_account(engine: LDAPSecretsEngine, username: str, dn: str
     except BadRequest:
         root_dn = config.bind_name  # the bind account has no entry that it can find
     if normalize_dn(dn) == normalize_dn(root_dn):
-        raise BadRequest(f'"{username}" is the bind account of this mount: use rotate-root for its password')
+        raise BadRequest(f'"{username}" is the bind account of this mount: use rotate-root to rotate its password')
     return dn
 
 
@@ -153,8 +153,8 @@ class AccountRotation:
             raise PasswordRejected  # set it again
         if self.is_root and not await self._is_accepted(password):
             self.rejection = (
-                f"the password of {username} was changed, but the directory rejects a bind with it; "
-                "the old and the new one are both stored until a retry succeeds"
+                f"the password of {username} was changed, but a bind with the new password failed; "
+                "both the old and the new password are stored until a retry succeeds"
             )
             raise PasswordRejected
 

@@ -141,7 +141,9 @@ def _declare_check_in(pattern: str, summary: str, *, is_forced: bool) -> Path:
 
 
 PATHS = (
-    _declare_check_in("library/manage/{name+}/check-in", "Check in the accounts of any borrower.", is_forced=True),
+    _declare_check_in(
+        "library/manage/{name+}/check-in", "Check in accounts, regardless of who checked them out.", is_forced=True
+    ),
     _declare_check_in("library/{name+}/check-in", "Check in accounts, and rotate their passwords.", is_forced=False),
     Path(
         "library/{name+}/check-out",

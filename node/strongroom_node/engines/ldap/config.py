@@ -35,16 +35,16 @@ LENGTH_RANGE: Final = range(8, 257)
 """RACF's passwords have 8 characters, and Active Directory's at most 256."""
 
 _NEW_SERVER_MESSAGE: Final = (
-    "url has a new server: provide bindpass too, because the stored one is never sent to another server"
+    "url contains a new server: provide bindpass again, because the stored password is never sent to a different server"
 )
 _BOTH_ACCEPTED_WARNING: Final = (
     "the directory accepts the provided bindpass and the rotated password, so both are stored; "
     "the rotated one stays in use until the directory rejects it"
 )
 _ROTATED_PASSWORD_WORKS_MESSAGE: Final = (
-    "url has a new server, and the rotated password still works, so bindpass may be the previous one, which Active "
-    "Directory accepts for an hour: set a new password twice in the directory and provide it with url, or delete "
-    "the configuration first if this is another domain"
+    "url contains a new server and the rotated password is still valid, so bindpass may be the previous password, "
+    "which Active Directory accepts for an hour after a change. Change the password twice in the directory and provide "
+    "it together with url, or delete the configuration first if the server is in a different domain"
 )
 
 _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
@@ -52,7 +52,7 @@ _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
 _SETTINGS_FIELDS: Final[dict[str, Field]] = {
     "url": Text(settings.FIELDS["url"].description, common=True, ignores_null=True),
     "binddn": Text(
-        "DN or user principal name of the account that manages others.",
+        "DN or user principal name of the account that the engine binds as to manage other accounts.",
         common=True,
         ignores_null=True,
         max_length=DN_CHARACTERS_MAX,
@@ -65,17 +65,22 @@ _SETTINGS_FIELDS: Final[dict[str, Field]] = {
     "userattr": Text(
         "Attribute that holds an account's name. Default: cn, or userPrincipalName for ad.", label="User attribute"
     ),
-    "upndomain": Text("Domain that completes `binddn` to a user principal name.", label="UPN domain"),
-    "connection_timeout": Duration(f"Connection timeout for each server; at most {CONNECT_SECONDS_MAX:.0f} s apply."),
-    "request_timeout": Duration(f"Timeout of each request; at most {RESPONSE_SECONDS_MAX:.0f} s apply."),
+    "upndomain": Text("Domain that is appended to `binddn` to form a user principal name (UPN).", label="UPN domain"),
+    "connection_timeout": Duration(f"Connection timeout for each server, capped at {CONNECT_SECONDS_MAX:.0f} s."),
+    "request_timeout": Duration(f"Timeout of each request, capped at {RESPONSE_SECONDS_MAX:.0f} s."),
     **{name: field for name, field in settings.FIELDS.items() if "tls" in name},
     **{name: settings.FIELDS[name] for name in ("certificate", "dereference_aliases")},
 }
 _ENGINE_FIELDS: Final[dict[str, Field]] = {
     "schema": Text(
-        "Kind of directory: openldap, ad or racf.", common=True, ignores_null=True, options=("openldap", "ad", "racf")
+        "LDAP schema of the directory: openldap, ad or racf.",
+        common=True,
+        ignores_null=True,
+        options=("openldap", "ad", "racf"),
     ),
-    "credential_type": Text("For racf: password or phrase.", options=("password", "phrase")),
+    "credential_type": Text(
+        "Type of credential for the racf schema: password or phrase.", options=("password", "phrase")
+    ),
     "password_policy": Text("Password policy for all generated passwords.", of="/sys/policies/password"),
     "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
     "skip_static_role_import_rotation": Bool("Whether new static roles skip the initial rotation."),
@@ -92,7 +97,9 @@ _PLACEHOLDER_FIELDS: Final[dict[str, Field]] = {
     },
     **{name: Ignored("set the TTLs on a role, a library set or the mount.", default=0) for name in ("ttl", "max_ttl")},
     "rotation_policy": Unsupported("use rotation_period or rotation_schedule"),
-    "self_managed": Unsupported("accounts do not rotate their own passwords; set binddn to one that may change them"),
+    "self_managed": Unsupported(
+        "self-managed rotation is not supported; set binddn to an account that can change other accounts' passwords"
+    ),
 }
 
 
@@ -158,7 +165,7 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
         if not await is_bind_accepted(config, config.bind_name, written_password):
             return (
                 with_stored_passwords,
-                "the directory rejects the provided bindpass, so the rotated password stays in use",
+                "the directory rejected the provided bindpass, so the rotated password stays in use",
             )
         if await is_bind_accepted(config, config.bind_name, before.passwords.given.password, before.passwords.next):
             return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED_WARNING
@@ -171,8 +178,8 @@ async def _check_password_for_new_server(before: Config, config: Config) -> None
     written_password = config.passwords.given.password
     if not await is_bind_accepted(config, config.bind_name, written_password):
         raise BadRequest(  # a hostile server would reject it to obtain the rotated one
-            "the directory rejects the provided bindpass, and the rotated one is never sent to another server: "
-            "set a new password in the directory, and provide it with url"
+            "the directory rejected the provided bindpass, and the rotated password is never sent to a different "
+            "server: set a new password in the directory and provide it together with url"
         )
     other_passwords = [password for password in before.bind_passwords if password != written_password]
     with suppress(SystemUnreachable):  # the former servers may have been shut down

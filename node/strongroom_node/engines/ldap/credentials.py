@@ -45,7 +45,7 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     entries = [record.dn for record in plan.creation.records if isinstance(record, AddRecord)]
     for dn in entries:
         if await search_entries(engine, dn):  # revoking an interrupted creation would delete it
-            raise BadRequest(f'the directory already has "{dn}"; username_template needs (random 10) or (uuid)')
+            raise BadRequest(f'entry "{dn}" already exists; add (random 10) or (uuid) to username_template')
     reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, entries))))
     tracked_dns = list_tracked_dns([*plan.deletion.records, *plan.rollback.records])
     ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])

@@ -63,7 +63,7 @@ class LDAPSecretsEngine(Engine):
                 return password
         raise BadRequest(
             f'password policy "{config.password_policy}" generates passwords that have control characters, start '
-            'with ":" or "<", or have a space at either end'
+            'with ":" or "<", or have leading or trailing spaces'
         )
 
     async def call(self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
@@ -184,4 +184,4 @@ async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> 
             reason = describe_result(error, password)
         else:
             return password
-    raise SystemRejected(f"the directory rejects the bind as {name}: {reason}")
+    raise SystemRejected(f"the directory rejected the bind as {name}: {reason}")

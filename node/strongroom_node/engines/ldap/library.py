@@ -141,8 +141,8 @@ PATHS = with_nested_listing(
             "service_account_names": StringList(
                 "Names of the accounts, as in `userattr`.", common=True, max_items=ACCOUNTS_MAX, ignores_null=True
             ),
-            "ttl": Duration("Longest check-out without a renewal.", default=int(DAY_SECONDS), common=True),
-            "max_ttl": Duration("Longest check-out, including renewals.", default=int(DAY_SECONDS)),
+            "ttl": Duration("Maximum duration of a check-out without renewal.", default=int(DAY_SECONDS), common=True),
+            "max_ttl": Duration("Maximum duration of a check-out, including renewals.", default=int(DAY_SECONDS)),
             "disable_check_in_enforcement": Bool("Whether callers other than the borrower may check an account in."),
         },
         describe=msgspec.structs.asdict,

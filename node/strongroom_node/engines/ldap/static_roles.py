@@ -184,7 +184,7 @@ PATHS = (
     ),
     Path(
         "rotate-role/{name+}",
-        fields={**_NAME, **dict.fromkeys(("username", "dn"), Ignored("the role names the account."))},
+        fields={**_NAME, **dict.fromkeys(("username", "dn"), Ignored("the account is determined by the role."))},
         update=_rotate_now,
         where=Where.ACTIVE,
         help="Rotate the password of a static role now.",

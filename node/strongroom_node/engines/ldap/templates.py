@@ -103,7 +103,7 @@ def render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
     except (TemplateInvalid, LDIFInvalid) as error:
         raise BadRequest(f"invalid {field}: {str(error).replace('username template', 'template')}") from None
     except UnicodeError:
-        raise BadRequest(f"invalid {field}: binary values need base64") from None
+        raise BadRequest(f"invalid {field}: binary values must be base64-encoded") from None
     if not 0 < len(records) <= RECORDS_MAX:
         raise BadRequest(f"invalid {field}: it must have 1 to {RECORDS_MAX} records")
     return Change(text, records)

@@ -51,7 +51,7 @@ def test_mysql_urls_are_parsed_as_the_go_driver_does(url, hosts, tls):
 
 @pytest.mark.parametrize("option", ["sslrootcert", "sslkey", "passfile", "servicefile", "sslcrl"])
 def test_url_option_that_reads_a_local_file_is_rejected(option):
-    with pytest.raises(BadRequest, match=f"{option} would read a file on the node"):
+    with pytest.raises(BadRequest, match=f"{option} is not supported, because it reads a file on the node"):
         parse_postgresql_url(f"{SAFE}?{option}=/a/file")
 
 
@@ -169,7 +169,7 @@ async def test_changing_the_host_requires_the_hidden_password_again():
         details = (await node.request("read", "database/config/pg")).data["connection_details"]
         assert details["max_connection_lifetime"] == "1m30s", "Terraform accepts only a string"
         other_url = SAFE.replace("@one", "@other")
-        assert "provide the password too" in str(
+        assert "provide the password again" in str(
             await node.expect_error("update", "database/config/pg", connection_url=other_url, **kind)
         )
         await node.request(

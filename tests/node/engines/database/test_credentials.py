@@ -159,7 +159,7 @@ async def test_password_reaches_the_server_only_as_a_scram_hash_by_default():
 async def test_role_with_per_table_grants_gets_a_warning(node):
     creation = 'CREATE ROLE "{{name}}"; GRANT SELECT ON ALL TABLES IN SCHEMA public TO "{{name}}"'
     response = await node.request("update", "database/roles/crowded", db_name="pg", creation_statements=creation)
-    assert "grant to a group role" in response.warnings[0]
+    assert "grant the privileges to a group role" in response.warnings[0]
 
 
 async def test_username_cannot_escape_its_quotes_without_standard_conforming_strings(node, run_sql, postgres):
@@ -213,7 +213,9 @@ async def test_a_mistyped_placeholder_never_becomes_the_password(node, run_sql):
     creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{passwd}}'"
     response = await node.request("update", "database/roles/typo", db_name="pg", creation_statements=creation)
     assert "unknown placeholder {{passwd}}" in response.warnings[0]
-    assert "{{passwd}} would be the password" in str(await node.expect_error("read", "database/creds/typo"))
+    assert "{{passwd}} would be used as a literal password" in str(
+        await node.expect_error("read", "database/creds/typo")
+    )
     assert run_sql(USERS) == []
 
 

@@ -164,7 +164,7 @@ async def test_root_password_is_kept_if_its_rotation_fails_after_taking_effect(n
 
 async def test_root_password_is_unchanged_if_the_rotation_statements_do_not_change_it(node):
     await node.request("update", "db/config/one", root_rotation_statements=["ignore"])
-    assert "does not log in" in str(await node.expect_error("update", "db/rotate-root/one"))
+    assert "login with the new password failed" in str(await node.expect_error("update", "db/rotate-root/one"))
     await node.request("read", "db/creds/app")
 
 

@@ -41,9 +41,9 @@ async def test_resp_encoding_preserves_line_breaks_in_arguments_and_replies():
 @pytest.mark.parametrize(
     ("reply", "reason"),
     [
-        (b"HTTP/1.1 400 Bad Request\r\n", "not in Redis's protocol"),
-        (b"$x\r\n", "not in Redis's protocol"),
-        (b"*1\r\n" * 20, "not in Redis's protocol"),
+        (b"HTTP/1.1 400 Bad Request\r\n", "not valid RESP"),
+        (b"$x\r\n", "not valid RESP"),
+        (b"*1\r\n" * 20, "not valid RESP"),
         (b"$99999999999\r\n", "too large"),
         (b"$5\r\nab", "closed"),
     ],
@@ -101,7 +101,7 @@ async def test_changing_the_server_requires_the_password_again(node, change):
         for port in (3, 1):
             await node.request("update", "database/config/cache", verify_connection=False, port=port)
     error = await node.expect_error("update", "database/config/cache", verify_connection=False, **change)
-    assert "provide the password too" in str(error)
+    assert "provide the password again" in str(error)
     await node.request("update", "database/config/cache", verify_connection=False, password="secret", **change)
 
 

@@ -98,7 +98,7 @@ async def test_old_password_does_not_redirect_the_hidden_password_to_another_hos
         for fields in ({"password": "first"}, {"connection_url": f"postgresql://root_of_pg:first@{other.address}/app"}):
             url = f"postgresql://{{{{username}}}}:{{{{password}}}}@{other.address}/app"
             error = await root_node.expect_error("update", "database/config/pg", **{"connection_url": url, **fields})
-            assert "never sent to another host" in str(error)
+            assert "never sent to a different host" in str(error)
         assert not other.accepted
 
 
@@ -200,7 +200,9 @@ async def test_unverifiable_root_password_is_stored_together_with_the_old_one(ro
     lease = await root_node.request("read", "database/creds/readonly")  # opens the session
     run_sql("ALTER ROLE root_of_pg NOLOGIN")
     for _ in range(3):
-        assert "both stored" in str(await root_node.expect_error("update", "database/rotate-root/pg"))
+        assert "both the old and the new password are stored" in str(
+            await root_node.expect_error("update", "database/rotate-root/pg")
+        )
     run_sql("ALTER ROLE root_of_pg LOGIN")
     await root_node.request("update", "database/reset/pg")
     await root_node.request("update", "sys/leases/revoke", lease_id=lease.secret.lease_id, sync=True)

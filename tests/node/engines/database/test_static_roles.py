@@ -329,7 +329,7 @@ async def test_rotation_fails_and_preserves_the_password_if_the_statements_do_no
     response = await node.request("update", "database/static-roles/app", rotation_statements="SELECT '{{name}}'")
     assert "has no {{password}}" in response.warnings[0]
     for _ in range(3):
-        assert "only the old password logs in" in str(await node.expect_error("update", "database/rotate-role/app"))
+        assert "the old password remains in use" in str(await node.expect_error("update", "database/rotate-role/app"))
     assert await read_credentials(node) == first
     assert run_sql("SELECT 1", *first) == [(1,)]
 
@@ -340,7 +340,9 @@ async def test_pending_password_that_may_be_in_effect_is_never_discarded(node, r
     partial = "ALTER ROLE app PASSWORD '{{password}}'; COMMIT; SELECT 1/0"
     for statements in (partial, "SELECT 1/0", "SELECT 1/0"):
         await node.request("update", "database/static-roles/app", rotation_statements=statements)
-        assert "both stored" in str(await node.expect_error("update", "database/rotate-role/app"))
+        assert "both the old and the new password are stored" in str(
+            await node.expect_error("update", "database/rotate-role/app")
+        )
     run_sql("ALTER ROLE app LOGIN")
     monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     pending = (await node.request("read", "database/static-creds/app")).data["next_password"]

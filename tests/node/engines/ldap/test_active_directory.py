@@ -116,7 +116,7 @@ async def test_rotated_password_is_kept_when_a_lagging_replica_rejects_it(node, 
 async def test_url_change_requires_that_the_rotated_password_no_longer_works_and_never_sends_it(node, tree, domain):
     await node.request("update", "ldap/rotate-root")
     await node.request("update", "ldap/config", **tree.config)
-    assert "still works" in str(
+    assert "rotated password is still valid" in str(
         await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass="vault-pw")
     )
     rotated = domain.get_password("vault")
@@ -124,7 +124,7 @@ async def test_url_change_requires_that_the_rotated_password_no_longer_works_and
     domain.reset("vault", "Reset")
     await node.request("update", "ldap/config", url=tree.slapd.url, bindpass="Reset")
     domain.passwords[tree.dn("vault")] = [MANAGER_PASSWORD, rotated]
-    assert "rejects the bind" in str(await node.expect_error("update", "ldap/rotate-root"))
+    assert "rejected the bind" in str(await node.expect_error("update", "ldap/rotate-root"))
 
 
 @pytest.mark.parametrize("is_swapped", [False, True])
@@ -138,7 +138,7 @@ async def test_rotated_password_survives_config_writes_after_binddn_is_rewritten
         domain.expire_previous_passwords()
         await write_role(node)
     else:
-        assert "still works" in str(
+        assert "rotated password is still valid" in str(
             await node.expect_error("update", "ldap/config", **config | {"url": tree.slapd.url})
         )
         await node.request("update", "ldap/config", bindpass="Mistyped")

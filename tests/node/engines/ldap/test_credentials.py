@@ -98,7 +98,7 @@ async def test_existing_ldap_entry_is_never_adopted(node, tree, monkeypatch):
         deletion_ldif=f"{tree.role['deletion_ldif']}\ndn: {tree.dn('app')}\nchangetype: delete\n",
     )
     before = await tree.read_entries()
-    assert "already has" in str(await node.expect_error("read", "ldap/creds/app"))
+    assert "already exists; add" in str(await node.expect_error("read", "ldap/creds/app"))
 
     async def find_nothing(*_arguments):  # as if the entry had been created just after the search
         return []

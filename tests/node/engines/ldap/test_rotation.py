@@ -184,7 +184,7 @@ async def test_rotated_root_password_blocks_changing_the_server(node, tree):
     await node.request("update", "ldap/rotate-root")
     for fields in ({}, {"bindpass": "guess"}):
         error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, **fields)
-        assert "never sent to another server" in str(error)
+        assert "never sent to a different server" in str(error)
     assert (await node.request("read", "ldap/config")).data["url"] == tree.config["url"]
     await write_role(node)
 
@@ -193,7 +193,7 @@ async def test_pending_root_password_blocks_changing_the_server(node, tree):
     with interrupt("set_password", 1, "after"):
         await node.expect_error("update", "ldap/rotate-root")
     error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)
-    assert "never sent to another server" in str(error)
+    assert "never sent to a different server" in str(error)
 
 
 async def test_a_request_in_flight_does_not_send_a_new_root_password_to_the_former_server(node, tree, monkeypatch):

@@ -37,7 +37,7 @@ async def unconfigured():
         ("role/a", ROLE | {"rollback_ldif": "# nothing"}, "invalid rollback_ldif: it must have 1 to 100"),
         ("role/a", ROLE | {"creation_ldif": "dn: a\ncn: {{ truncate 0 .Username }}"}, "max length must be"),
         ("role/a", ROLE | {"creation_ldif": "dn: a\n{{ range 99999999 }}{{ end }}"}, "steps"),
-        ("role/a", ROLE | {"creation_ldif": 'dn: a\ncn: {{ utf16le "é" }}'}, "binary values need base64"),
+        ("role/a", ROLE | {"creation_ldif": 'dn: a\ncn: {{ utf16le "é" }}'}, "binary values must be base64-encoded"),
         ("role/a", ROLE | {"username_template": "a,ou=b"}, "would need escaping"),
         ("static-role/a", {"username": "a", "rotation_period": 60}, "write ldap/config first"),
         ("library/a", {"service_account_names": "a", "ttl": "25h"}, "may not be less than ttl"),

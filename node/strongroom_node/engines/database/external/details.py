@@ -54,7 +54,7 @@ def check_details(details: Mapping[str, Any]) -> None:
         containers = (value for value in level if isinstance(value, dict | list))
         level = [item for value in containers for item in (value.values() if isinstance(value, dict) else value)]
     if level or len(msgspec.msgpack.encode(details)) > DETAILS_BYTES_MAX:
-        raise BadRequest(f"the connection's settings exceed {DETAILS_BYTES_MAX} bytes or {DEPTH_MAX} levels")
+        raise BadRequest(f"the connection's settings exceed {DETAILS_BYTES_MAX} bytes or {DEPTH_MAX} levels of nesting")
 
 
 def describe_details(config: Config) -> dict[str, Any]:

@@ -24,9 +24,9 @@ CHARACTERS_MAX: Final = 4096
 """MySQL URL parsing takes quadratic time, so the length is limited."""
 
 _FILE_OPTIONS: Final = {
-    "sslrootcert": "provide the content as tls_ca",
-    "sslcert": "provide the content as tls_certificate",
-    "sslkey": "provide the content as private_key",
+    "sslrootcert": "provide the file's contents as tls_ca",
+    "sslcert": "provide the file's contents as tls_certificate",
+    "sslkey": "provide the file's contents as private_key",
     "sslpassword": "provide the decrypted key as private_key",
     "sslcrl": "CRLs are not supported",
     "passfile": "provide the password as a field",
@@ -100,7 +100,7 @@ def _guard_parsing(url: str) -> Iterator[None]:
 def _reject_unsupported_options(options: Mapping[str, str]) -> None:
     for name, hint in _FILE_OPTIONS.items():
         if name in options and (name, options[name]) != ("sslrootcert", SYSTEM_CAS):
-            raise BadRequest(f"{name} would read a file on the node: {hint}")
+            raise BadRequest(f"{name} is not supported, because it reads a file on the node: {hint}")
     if options.get("ssl_min_protocol_version") == "TLSv1.3":
         raise BadRequest("ssl_min_protocol_version=TLSv1.3 is not supported: set it on the server")
 

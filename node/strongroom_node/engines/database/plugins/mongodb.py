@@ -51,7 +51,9 @@ class MongoDB:
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> DatabaseSession:
         """Connect and log in."""
         if find_spec("pymongo") is None:
-            raise SystemRejected("this node lacks MongoDB's driver: install strongroom[mongodb] on every node")
+            raise SystemRejected(
+                "the MongoDB driver is not installed on this node: install strongroom[mongodb] on every node"
+            )
         from strongroom_node.engines.database.plugins.mongodb_session import open_session  # noqa: PLC0415 - an extra
 
         return await open_session(address, username, password, tls)

@@ -195,8 +195,10 @@ def _translate_failure(error: OperationFailure, command: str, database: str, cha
     if error.code == _AUTHENTICATION_FAILED:
         return PasswordRejected("authentication failed")
     if error.code == _UNAUTHORIZED:  # MongoDB's message quotes the entire command
-        advice = "it needs userAdmin there, and on the databases of the roles that it grants"
-        return CommandRejected(f"the connection's user may not run {command} on {database}: {advice}", error.code)
+        advice = "it requires the userAdmin role on that database and on the databases of the roles that it grants"
+        return CommandRejected(
+            f"the connection's user is not authorized to run {command} on {database}: {advice}", error.code
+        )
     text = str((error.details or {}).get("errmsg", f"error {error.code}"))
     message = redact_message(text, change.written, (change.username, f"{change.username}@{database}"), change.secrets)
     return CommandRejected(message, error.code) if error.code in _REJECTION_CODES else SystemUnreachable(message)

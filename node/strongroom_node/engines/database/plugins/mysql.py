@@ -214,7 +214,9 @@ class MySQLSession:
         except StatementRejected as error:
             _log.warning("sessions of revoked users not terminated", required_privileges=_END_SESSIONS_PRIVILEGES)
             reason = "; ".join(error.messages)
-            raise StatementRejected(f"end_sessions needs {_END_SESSIONS_PRIVILEGES}: {reason}") from None
+            raise StatementRejected(
+                f"end_sessions requires the privileges {_END_SESSIONS_PRIVILEGES}: {reason}"
+            ) from None
 
     async def _kill_session(self, session_id: int) -> None:
         try:

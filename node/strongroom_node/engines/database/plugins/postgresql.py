@@ -342,7 +342,7 @@ def _convert_error(error: PostgresError, change: UserChange | None, username: st
     if code in _CODES_WITH_SAFE_DETAIL and error.detail:
         server_message += f": {error.detail}"
     elif code == _TOO_LARGE:
-        server_message += "; grant privileges to a group role once, and that role to the users"
+        server_message += "; grant the privileges to a group role and make the users members of that role"
     redacted_message = redact_message(server_message, original_text, safe_words, secrets)
     text = f"{error.severity or 'ERROR'}: {redacted_message} (SQLSTATE {code})"
     if wants_plaintext:

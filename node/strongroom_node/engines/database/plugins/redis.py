@@ -57,7 +57,7 @@ class RedisSession:
             if error.code in _TEMPORARY_CODES:
                 raise SystemUnreachable(message) from None
             if error.code in {"NOPERM", "NOAUTH"}:
-                raise SystemRejected(f"the connection's user needs the rules +@admin +ping: {message}") from None
+                raise SystemRejected(f"the connection's user requires the ACL rules +@admin +ping: {message}") from None
             raise StatementRejected(message) from None
 
     async def begin(self) -> bool:
@@ -116,7 +116,7 @@ class RedisSession:
             if _NO_ACL_FILE in str(error):
                 return "its configuration has no aclfile"
             if error.code == "NOPERM":  # how an operator declares a read-only file, such as a ConfigMap
-                return "the connection's user may not run ACL SAVE"
+                return "the connection's user is not authorized to run ACL SAVE"
             _log.warning("redis ACL file not saved", error=error.code)
             return _SAVE_FAILED
         return ""
@@ -193,10 +193,10 @@ async def _log_in(connection: RedisConnection, username: str, password: str) -> 
         if error.code == "WRONGPASS":
             raise PasswordRejected("WRONGPASS invalid username-password pair or user is disabled") from None
         if error.code in _TEMPORARY_CODES or _CLIENT_LIMIT in str(error):
-            raise SystemUnreachable("Redis is starting, busy or at its limit of clients") from None
+            raise SystemUnreachable("Redis is starting, is busy, or has reached maxclients") from None
         if error.code == "DENIED":
             raise SystemRejected("Redis is in protected mode") from None
-        raise SystemRejected("the server does not accept AUTH with a username; it needs Redis 6 or newer") from None
+        raise SystemRejected("the server does not accept AUTH with a username; Redis 6 or newer is required") from None
 
 
 PLUGIN: Final[DatabasePlugin] = Redis()

@@ -34,7 +34,9 @@ def load_plugin(name: str) -> DatabasePlugin:
         return plugin
     if name not in _find_installed():
         names = ", ".join(list_names())
-        raise BadRequest(f"error creating database object: plugin not found in the catalog: {name} (there are {names})")
+        raise BadRequest(
+            f"error creating database object: plugin not found in the catalog: {name} (available plugins: {names})"
+        )
     try:
         return entry_points.load_plugin(_find_installed()[name], DatabasePlugin)  # type: ignore[type-abstract]  # checked at run time
     except entry_points.PluginBroken as error:

@@ -10,7 +10,7 @@ REPLY_BYTES_MAX: Final = 16 << 20
 NESTING_MAX: Final = 8
 """Levels of arrays in a reply. `ACL GETUSER` has three."""
 
-_NOT_REDIS: Final = "the server's reply is not in Redis's protocol; check host, port and tls"
+_NOT_REDIS: Final = "the server's reply is not valid RESP (the Redis protocol); check host, port and tls"
 
 Reply = str | int | list["Reply"] | None
 
