@@ -73,14 +73,18 @@ def _describe_lease(lease_config: AWSLeaseConfig) -> dict[str, str]:
 
 _ROOT_FIELDS: Final = {
     "access_key": Text("Access key with permission to create credentials. Default: the node's AWS credential chain."),
-    "secret_key": Text("Secret key that belongs to the access key.", secret=True),
+    "secret_key": Text("Secret access key for `access_key`.", secret=True),
     "region": Text("AWS region. Default: the node's AWS_REGION, else us-east-1."),
     "iam_endpoint": Text("Custom IAM endpoint."),
     "sts_endpoint": Text("Custom STS endpoint."),
     "sts_region": Text("Region of STS, if it differs from `region`."),
     "sts_fallback_endpoints": StringList("Fallback STS endpoints, tried in order.", max_items=FALLBACKS_MAX),
-    "sts_fallback_regions": StringList("Regions of these endpoints, in the same order.", max_items=FALLBACKS_MAX),
-    "max_retries": Int("Retries after throttling or a 5xx response, at most 5; -1 for 3.", default=-1),
+    "sts_fallback_regions": StringList(
+        "Regions of sts_fallback_endpoints, in the same order.", max_items=FALLBACKS_MAX
+    ),
+    "max_retries": Int(
+        "Retries after throttling or a 5xx response, at most 5; -1 selects the default of 3.", default=-1
+    ),
     "username_template": Text("Template for the names of users and sessions."),
 }
 

@@ -25,14 +25,14 @@ async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Resp
     response = await create_credentials(engine, request, name, role)
     for field, credential_type in (("iam_tags", IAM_USER), ("mfa_serial_number", SESSION_TOKEN)):
         if getattr(role, field) and role.credential_type != credential_type:
-            response.warn(f"the role's {field} has no effect: it is for credential_type {credential_type}")
+            response.warn(f"the role's {field} has no effect: it applies only to credential_type {credential_type}")
     return response
 
 
 _FIELDS: Final = {
     "name": Text("Name of the role.", of="roles"),
-    "role_arn": Text("Which AWS role to assume, if there are several."),
-    "role_session_name": Text("Name of the session of an assumed role."),
+    "role_arn": Text("ARN of the AWS role to assume. Required if role_arns has more than one."),
+    "role_session_name": Text("Session name to use when assuming the role."),
     "ttl": Duration("TTL of STS credentials. IAM users use the TTL in config/lease."),
     "mfa_code": Text("Code from the role's MFA device.", secret=True),
 }

@@ -56,7 +56,9 @@ def build_role(before: Role | None, request: Request) -> Role:
         role = msgspec.structs.replace(role, policy_document=compact_policy(role.policy_document))
     for name, allowed_types in _TYPES_BY_PARAMETER.items():
         if getattr(role, name) and credential_type not in allowed_types:
-            raise BadRequest(f"{name} is for credential_type {' and '.join(allowed_types)}, not for {credential_type}")
+            raise BadRequest(
+                f"{name} is valid only for credential_type {' and '.join(allowed_types)}, not {credential_type}"
+            )
     _validate_role(role)
     return role
 
@@ -96,10 +98,10 @@ def _describe_error_line(document: str) -> str:
 def find_missing_setting(role: Role) -> str:
     """Return what a role lacks before it can issue credentials, or an empty string."""
     if role.credential_type == ASSUMED_ROLE and not role.role_arns:
-        return "role_arns is needed for credential_type assumed_role"
+        return "role_arns is required for credential_type assumed_role"
     if role.credential_type == FEDERATION_TOKEN and not (role.policy_document or role.policy_arns or role.iam_groups):
         # Such a token would have no permissions at all.
-        return "policy_document, policy_arns or iam_groups is needed for credential_type federation_token"
+        return "policy_document, policy_arns or iam_groups is required for credential_type federation_token"
     return ""
 
 
@@ -108,7 +110,7 @@ PATHS = ROLES.paths(
     fields={
         "name": Text("Name of the role."),
         "credential_type": Text(
-            "iam_user, assumed_role, federation_token or session_token.",
+            "Type of credential to generate: iam_user, assumed_role, federation_token or session_token.",
             required=True,
             options=("iam_user", "assumed_role", "federation_token", "session_token"),
         ),
@@ -116,16 +118,16 @@ PATHS = ROLES.paths(
         "policy_arns": StringList("Managed policies to attach to users, or to limit a session's permissions."),
         "policy_document": Text("An inline policy in JSON.", max_length=POLICY_CHARACTERS_MAX, syntax="json"),
         "iam_groups": StringList("IAM groups that users are added to, or whose policies apply to a session."),
-        "iam_tags": KeyValue("Tags of users."),
+        "iam_tags": KeyValue("Tags to attach to IAM users."),
         "default_sts_ttl": Duration("Default TTL of STS credentials."),
         "max_sts_ttl": Duration("Maximum TTL of STS credentials."),
         "user_path": Text("IAM path of users. Default: /."),
         "permissions_boundary_arn": Text("ARN of the permissions boundary for users."),
         "mfa_serial_number": Text("ARN of the MFA device whose code callers send as mfa_code."),
         "external_id": Text("External ID for assuming the role."),
-        "session_tags": KeyValue("Tags of sessions."),
-        "policy": Unsupported("only Vault before 0.11 used it; use policy_document", deprecated=True),
-        "arn": Unsupported("only Vault before 0.11 used it; use role_arns or policy_arns", deprecated=True),
+        "session_tags": KeyValue("Session tags to set when assuming the role."),
+        "policy": Unsupported("deprecated since Vault 0.11; use policy_document", deprecated=True),
+        "arn": Unsupported("deprecated since Vault 0.11; use role_arns or policy_arns", deprecated=True),
     },
     decide=build_role,
     describe=msgspec.structs.asdict,

@@ -52,7 +52,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     response = await intent.settle(response_data | ({"arn": arn} if arn else {}))
     if intent.ttl < DURATION_SECONDS_MIN:
         response.warn(
-            "these credentials outlast their lease: AWS requires a session duration of at least "
+            "the credentials remain valid after their lease expires: AWS requires a session duration of at least "
             f"{DURATION_SECONDS_MIN} seconds"
         )
     return response
@@ -84,7 +84,7 @@ def _build_mfa_parameters(request: Request, role: Role) -> dict[str, str]:
     if not role.mfa_serial_number:
         return {}
     if not code:
-        raise BadRequest("mfa_code is needed for this role")
+        raise BadRequest("mfa_code is required for this role")
     return {"SerialNumber": role.mfa_serial_number, "TokenCode": code}
 
 

@@ -34,7 +34,7 @@ CLOCK_SKEW_SECONDS: Final = 30.0
 """A key dated further in the future was created while a clock was ahead, and is due for rotation immediately."""
 
 _CROSS_ACCOUNT_UNSUPPORTED: Final = (
-    "a static role cannot be in another account; mount the engine again for that account."
+    "cross-account static roles are not supported; use a separate mount for each AWS account."
 )
 
 
@@ -93,7 +93,7 @@ async def _write(engine: AWSSecretsEngine, request: Request) -> Response | None:
         before = STATIC_ROLES.get(tx, name)
         role = build_role(before, request)
         if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
-            raise BadRequest(f"another static role has the user {role.username}: they would delete each other's keys")
+            raise BadRequest(f"user {role.username} is already managed by another static role")
         STATIC_ROLES.put(tx, name, before, role)
         due_at = (
             role.changed_at + role.rotation_period if role.access_key else engine.system.now() + FIRST_KEY_DELAY_SECONDS
@@ -140,7 +140,9 @@ async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole)
         raise translate_rejection(error) from None
     keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in members]
     if engine.get_root_config().access_key in {key for _, key in keys}:
-        raise BadRequest(f"{role.username} is the user of config/root: use config/rotate-root for its keys")
+        raise BadRequest(
+            f"{role.username} owns the credentials in config/root: use config/rotate-root to rotate its keys"
+        )
     for key in select_surplus_keys(keys, role.access_key, role.keys):
         await _delete_key(engine, role.username, key)
     await engine.system.require_active()

@@ -87,7 +87,7 @@ async def create_application(
     except CloudError as error:
         if error.code != _QUOTA_EXCEEDED:
             raise
-        hint = "deleted applications count for 30 days unless their role has permanently_delete=true"
+        hint = "deleted applications count against the quota for 30 days unless their role has permanently_delete=true"
         raise BadRequest(f"{error} ({hint})") from None
     return replace(application, principal_id=require_text(principal, "id"))
 

@@ -35,7 +35,9 @@ async def commit_scheduled_cleanup(engine: AzureSecretsEngine, application: Appl
 def require_same_tenant(engine: AzureSecretsEngine, tenant_id: str) -> None:
     """Raise SystemRejected if the tenant has changed, in which case "not found" does not mean "deleted"."""
     if engine.get_client().credentials.tenant_id.lower() != tenant_id.lower():
-        raise SystemRejected(f"the credentials were created in the tenant {tenant_id}; configure it to revoke them")
+        raise SystemRejected(
+            f"the credentials were created in tenant {tenant_id}; set tenant_id to that tenant to revoke them"
+        )
 
 
 async def delete_application(engine: AzureSecretsEngine, application: Application) -> bool:

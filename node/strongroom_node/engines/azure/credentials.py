@@ -163,7 +163,7 @@ PATHS = (
         where=Where.ACTIVE,
         response_fields={
             "client_id": Text("Client ID of the application."),
-            "client_secret": Text("Its password.", secret=True),
+            "client_secret": Text("Client secret (password) of the application.", secret=True),
         },
         side_effects=True,
         help="Create a service principal, or a password of the role's application.",

@@ -54,8 +54,8 @@ FIELDS: Final[dict[str, Field]] = {
     "permanently_delete": Bool("Purge deleted applications, which otherwise count against the quota for 30 days."),
     "sign_in_audience": Text(f"Accounts that may sign in to created applications: {', '.join(SIGN_IN_AUDIENCES)}."),
     "tags": StringList("Tags of created applications."),
-    "ttl": Duration("TTL of a lease; 0 for the mount's.", common=True),
-    "max_ttl": Duration("Maximum TTL of a lease; 0 for the mount's."),
+    "ttl": Duration("Default lease TTL; 0 uses the mount's default.", common=True),
+    "max_ttl": Duration("Maximum lease TTL; 0 uses the mount's maximum."),
     "explicit_max_ttl": Duration("Upper limit of max_ttl."),
 }
 
@@ -89,7 +89,7 @@ def _parse_list(text: str, item_type: type[T], noun: str) -> tuple[T, ...]:
     try:
         items = msgspec.json.decode(text.removeprefix("\ufeff").strip() or "[]", type=list[dict[str, Any]] | None) or []
         if len(items) > GRANTS_MAX:
-            raise BadRequest(f"a role has at most {GRANTS_MAX} Azure {noun}")
+            raise BadRequest(f"a role can have at most {GRANTS_MAX} Azure {noun}")
         return tuple(
             msgspec.convert({key.lower(): value for key, value in item.items() if value}, item_type) for item in items
         )
@@ -104,7 +104,7 @@ def _validate_role(role: Role) -> None:
     if role.sign_in_audience not in {"", *SIGN_IN_AUDIENCES}:
         raise BadRequest(f"Invalid value for sign_in_audience field. Valid values are: {', '.join(SIGN_IN_AUDIENCES)}")
     if any(len(tag) > TAG_CHARACTERS_MAX or " " in tag for tag in role.tags):
-        raise BadRequest(f"a tag has at most {TAG_CHARACTERS_MAX} characters, and no spaces")
+        raise BadRequest(f"a tag must have at most {TAG_CHARACTERS_MAX} characters and must not contain spaces")
     is_existing = role.application_object_id and not role.persist_app
     if is_existing and role.permanently_delete:
         raise BadRequest("permanently_delete must be false if application_object_id is provided")
@@ -114,7 +114,7 @@ def _validate_role(role: Role) -> None:
         )
     for grant in role.azure_roles:
         if not grant.scope or not (grant.role_name or grant.role_id):
-            raise BadRequest("each item of azure_roles needs scope, and role_name or role_id")
+            raise BadRequest("each item of azure_roles requires scope and either role_name or role_id")
         quote_resource_id(grant.scope)  # validates its segments
     if not all(group.group_name or group.object_id for group in role.azure_groups):
-        raise BadRequest("each item of azure_groups needs group_name or object_id")
+        raise BadRequest("each item of azure_groups requires group_name or object_id")

@@ -44,10 +44,12 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
             ROLES.put(tx, name, before, role)
         await tx.commit()
         if application is not None:
-            return await _try_cleanup(engine, application.name, "previous Azure roles and groups are")
+            return await _try_cleanup(engine, application.name, "previous role assignments and group memberships")
     if role.application_object_id and (role.azure_roles or role.azure_groups or role.tags or role.sign_in_audience):
         unused = "azure_roles, azure_groups, tags and sign_in_audience"
-        return Response(warnings=[f"{unused} have no effect on the existing application of application_object_id"])
+        return Response(
+            warnings=[f"{unused} have no effect when application_object_id refers to an existing application"]
+        )
     return None
 
 
@@ -92,7 +94,7 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
                 )
                 cleanup.schedule_cleanup(engine, tx, application)
         await tx.commit()
-        return None if application is None else await _try_cleanup(engine, application.name, "application is")
+        return None if application is None else await _try_cleanup(engine, application.name, "application")
 
 
 async def tear_down(engine: AzureSecretsEngine) -> None:
@@ -124,7 +126,9 @@ async def _delete_applications(engine: AzureSecretsEngine) -> None:
                 if APPLICATIONS.get(engine.view, name) is not None:  # no task will repeat the deletion
                     failures.append(f"{name} (Azure did not confirm its deletion)")
     if failures:
-        raise UpstreamFailed(f"delete these applications in Azure: {', '.join(failures)}")
+        raise UpstreamFailed(
+            f"failed to delete these applications; delete them manually in Azure: {', '.join(failures)}"
+        )
 
 
 async def _try_cleanup(engine: AzureSecretsEngine, name: str, subject: str) -> Response | None:
@@ -132,7 +136,9 @@ async def _try_cleanup(engine: AzureSecretsEngine, name: str, subject: str) -> R
     try:
         await cleanup.clean_up(engine, name)
     except RequestError as error:
-        return Response(warnings=[f"the role's {subject} not removed yet, which will be retried: {error}"])
+        return Response(
+            warnings=[f"failed to remove the role's {subject} (will be retried in the background): {error}"]
+        )
     return None
 
 

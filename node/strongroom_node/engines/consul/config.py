@@ -17,7 +17,7 @@ from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebFail
 
 FIELDS: Final = {
     "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),
-    "scheme": Text("http or https.", default="http", common=True, options=("http", "https")),
+    "scheme": Text("URI scheme of the address: http or https.", default="http", common=True, options=("http", "https")),
     "token": Text('Token with acl = "write". Without one, the engine bootstraps ACLs.', secret=True, common=True),
     "ca_cert": Text("CA certificates that verify the agent, in PEM. Default: the system's.", syntax="file"),
     "client_cert": Text("Client certificate, in PEM.", syntax="file"),
@@ -38,7 +38,7 @@ def parse_config(request: Request) -> Config:
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise BadRequest("address must be host:port, a URL without user and query, or unix://PATH")
+        raise BadRequest("address must be host:port, a URL without credentials or a query string, or unix://PATH")
     return config
 
 

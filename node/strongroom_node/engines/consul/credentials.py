@@ -83,7 +83,7 @@ async def _create_token(
         raise error(f"Consul did not create the token: {describe_failure(response, config)}")
     token = _decode_object(response)
     if token.get("AccessorID") != body["AccessorID"] or "SecretID" not in token:
-        raise BadRequest("the response to the token request is not from Consul 1.5 or newer")
+        raise BadRequest("unexpected response to the token request; Consul 1.5 or newer is required")
     if missing := [name for name in body if isinstance(body[name], list) and not token.get(name)]:
         raise BadRequest(f"this version of Consul ignored the token's {missing[0]}")
     return token

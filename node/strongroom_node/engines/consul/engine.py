@@ -141,4 +141,4 @@ def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
         return SystemRejected(
             f"Consul rejected the token in config/access ({hint}): {describe_failure(response, config)}"
         )
-    return SystemRejected(f"the address in config/access does not lead to Consul's ACL API: status {response.status}")
+    return SystemRejected(f"the address in config/access does not point to Consul's ACL API: status {response.status}")

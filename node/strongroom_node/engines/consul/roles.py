@@ -67,14 +67,14 @@ def _parse_service_identity(text: str) -> dict[str, Any]:
     name, has_datacenters, datacenters = text.partition(":")
     names = [datacenter.strip() for datacenter in datacenters.split(",")] if has_datacenters else []
     if not name or "," in name or ":" in datacenters or not all(names):
-        raise BadRequest(f"service_identities: {text[:64]!r} is not SERVICE or SERVICE:DATACENTER,…")
+        raise BadRequest(f"service_identities: {text[:64]!r} must have the form SERVICE or SERVICE:DATACENTER,…")
     return {"ServiceName": name, "Datacenters": names}
 
 
 def _parse_node_identity(text: str) -> dict[str, Any]:
     name, _, datacenter = text.partition(":")
     if not (name and datacenter) or "," in text or ":" in datacenter:
-        raise BadRequest(f"node_identities: {text[:64]!r} is not NODE:DATACENTER")
+        raise BadRequest(f"node_identities: {text[:64]!r} must have the form NODE:DATACENTER")
     return {"NodeName": name, "Datacenter": datacenter}
 
 
@@ -111,14 +111,14 @@ PATHS = ROLES.paths(
         "consul_policies": StringList("Consul policies of generated tokens.", common=True),
         "consul_roles": StringList("Consul roles of generated tokens.", common=True),
         "service_identities": _IdentityList("Service identities, each as SERVICE or SERVICE:DATACENTER,…"),
-        "node_identities": _IdentityList("Node identities, each as NODE:DATACENTER. Needs Consul 1.8.1."),
+        "node_identities": _IdentityList("Node identities, each as NODE:DATACENTER. Requires Consul 1.8.1 or newer."),
         "local": Bool("Whether tokens are valid only in the agent's datacenter."),
         "consul_namespace": Text("Namespace of generated tokens, in Consul Enterprise."),
         "partition": Text("Admin partition of generated tokens, in Consul Enterprise."),
         "ttl": Duration("Default lease TTL of tokens.", common=True),
         "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
         "token_type": Text(
-            f"client, or management for the policy {MANAGEMENT_POLICY}.",
+            f"Token type: client, or management to attach the {MANAGEMENT_POLICY} policy.",
             default="client",
             options=("client", "management"),
         ),

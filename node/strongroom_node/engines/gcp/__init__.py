@@ -20,5 +20,6 @@ ENGINE = EngineType(
     tear_down=cleanup.clean_up_mount,
     connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
     help="A roleset has a service account that the engine creates and binds to IAM roles. Static and impersonated "
-    "accounts exist already. Each issues access tokens, or keys that are deleted when their lease expires.",
+    "accounts use existing service accounts. Each issues access tokens, or keys that are deleted when "
+    "their lease expires.",
 )

@@ -40,14 +40,14 @@ def _read_blocks(tree: hcl.ObjectValue) -> list[tuple[str, list[str]]]:
     blocks = []
     for block in hcl.blocks(tree, "resource"):
         if len(block.labels) != 1:
-            raise hcl.HCLError(block.position, "a resource needs exactly one name")
+            raise hcl.HCLError(block.position, "a resource block must have exactly one name")
         blocks.append((block.labels[0], [role for item in block.body.items for role in _read_roles(item)]))
     return blocks
 
 
 def _read_roles(item: hcl.Item) -> list[str]:
     if item.name != "roles" or not isinstance(item.value, hcl.ListValue):
-        raise hcl.HCLError(item.position, 'a resource has only "roles", which is a list')
+        raise hcl.HCLError(item.position, 'a resource block may contain only "roles", which must be a list')
     roles = []
     for value in item.value.items:
         if not isinstance(value, hcl.Literal) or not _ROLE.fullmatch(value.text):

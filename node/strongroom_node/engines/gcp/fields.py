@@ -27,7 +27,7 @@ EMAIL_FIELD: Final = Text("Email of an existing service account. It cannot be ch
 SCOPES_FIELD: Final = StringList("OAuth scopes of the access tokens.", max_items=SCOPES_MAX, common=True)
 MANAGED_FIELDS: Final[dict[str, Field]] = {
     "secret_type": Text(
-        "What the account issues; access_token by default. It cannot be changed.",
+        "Type of secret to generate. Default: access_token. It cannot be changed.",
         choices=(ACCESS_TOKEN, ACCOUNT_KEY),
         common=True,
     ),
@@ -80,7 +80,9 @@ async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_pr
     except CloudError as error:
         if not gcp_iam.may_be_too_new(error):
             raise
-        raise BadRequest(f"{error} (waited {CONSISTENCY_TIMEOUT_SECONDS:.0f} s in case the account is new)") from None
+        raise BadRequest(
+            f"{error} (retried for {CONSISTENCY_TIMEOUT_SECONDS:.0f} s in case the account was still propagating)"
+        ) from None
 
 
 async def apply_managed_fields(
@@ -117,7 +119,7 @@ def require_account(
     if account is None:
         raise BadRequest(f"{noun} does not exist")
     if secret_type not in {"", account.secret_type}:
-        raise BadRequest(f"{noun} has the secret type {account.secret_type}, but this path needs {secret_type}")
+        raise BadRequest(f"{noun} has the secret type {account.secret_type}, but this path requires {secret_type}")
     return account
 
 

@@ -84,7 +84,7 @@ PATHS = (
             "name": Text("Name of the impersonated account."),
             "service_account_email": EMAIL_FIELD,
             "token_scopes": SCOPES_FIELD,
-            "ttl": Duration("Lifetime of the tokens; by default the mount's ttl, up to an hour."),
+            "ttl": Duration("TTL of the access tokens. Default: the mount's ttl, capped at one hour."),
         },
         describe=_describe_account,
         response_fields={"service_account_project": Text("Project of the service account.")},

@@ -79,7 +79,7 @@ async def create_key(
     ledger = engine.get_ledger(account)
     recorded_key_ids = {*ledger.key_ids, *_list_leased_keys(engine, ledger)}
     unknown = ", ".join(key.id for key in keys if key.id not in recorded_key_ids)
-    hint = f"; no lease of this mount has the keys {unknown}" if unknown else ""
+    hint = f"; keys not managed by this mount: {unknown}" if unknown else ""
     raise BadRequest(f"{account.email} has {KEYS_MAX} keys, which is GCP's limit: revoke a lease or use tokens{hint}")
 
 
@@ -174,7 +174,9 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     lease, config = msgspec.convert(request.secret_data, KeyLease), engine.get_config()
     account = engine.view.get_checked(lease.record, ROLESETS.decode)
     if account is None or account.email != lease.email or compute_bindings_digest(account) != lease.bindings_digest:
-        raise BadRequest(f"{lease.record} was deleted, rotated or given other bindings since the key was issued")
+        raise BadRequest(
+            f"{lease.record} was deleted or rotated, or its bindings have changed, since the key was issued"
+        )
     if engine.system.now() >= lease.requested_at + REQUEST_SECONDS_MAX:  # a newer key may still be propagating
         with engine.track_request("renew"):
             if not await gcp_iam.has_key(engine.gcp, lease.account, lease.key_id):
@@ -195,7 +197,7 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
                 "Algorithm of the key.", default=KEY_ALGORITHM, query=True, choices=_CHOICES["key_algorithm"]
             ),
             "key_type": Text("Format of the private key.", default=KEY_TYPE, query=True, choices=_CHOICES["key_type"]),
-            "ttl": Duration("TTL of the lease, instead of the mount's.", query=True),
+            "ttl": Duration("TTL of the lease. Default: the mount's ttl.", query=True),
         },
         read=handler,
         update=handler,

@@ -69,7 +69,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unique_id: str = ""
     """Distinguishes the account from a later one with the same email."""
     creation_tag: str = ""
-    """For a roleset's account: random text in its description, which proves it ours before its ID is known."""
+    """For a roleset's account: random text in its description, which proves ownership before its ID is known."""
     grants: Bindings = {}
     """The roles that the mount added, by canonical resource name. Roles that the account already had are not listed."""
     key_ids: tuple[str, ...] = ()

@@ -127,7 +127,7 @@ def parse_resource(name: str) -> Resource:
     """Parse a resource name. Raises BadRequest."""
     prefix = f'invalid resource "{name[:200]}"'
     if len(name) > NAME_CHARACTERS_MAX:
-        raise BadRequest(f"{prefix}: a name has at most {NAME_CHARACTERS_MAX} characters")
+        raise BadRequest(f"{prefix}: the name must have at most {NAME_CHARACTERS_MAX} characters")
     service, segments = _split_name(name)
     if any(segment in {"", ".", ".."} or not segment.isprintable() for segment in segments):
         raise BadRequest(f"{prefix}: expected a self-link, a full name or a relative name of googleapis.com")
@@ -135,5 +135,8 @@ def parse_resource(name: str) -> Resource:
     if not matches:
         raise BadRequest(f"{prefix}: unsupported resource type: {'/'.join(segments[::2])[:200]}")
     if len(services := sorted({match.type.service for match in matches})) > 1:
-        raise BadRequest(f"{prefix}: write //SERVICE.googleapis.com/NAME, with one of {', '.join(services)}")
+        raise BadRequest(
+            f"{prefix}: the name is ambiguous; use //SERVICE.googleapis.com/NAME, "
+            f"where SERVICE is one of {', '.join(services)}"
+        )
     return matches[0]

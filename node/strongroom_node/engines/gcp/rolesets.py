@@ -116,7 +116,7 @@ PATHS = (
         fields=_NAME,
         update=partial(rotate_token_key, ROLESETS),
         where=Where.ACTIVE,
-        help="Replace the key with which access tokens are requested.",
+        help="Rotate the service account key that is used to generate access tokens.",
         title="Rotate the key",
         offered_if=({"secret_type": ("access_token",)},),
     ),

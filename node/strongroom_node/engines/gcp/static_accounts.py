@@ -57,7 +57,7 @@ PATHS = (
         delete=partial(delete_record, STATIC_ACCOUNTS),
         has_create=True,
         setting=False,  # bindings are written as text and read as a map
-        help="Manage static accounts, which issue secrets of an existing service account.",
+        help="Manage static accounts, which issue credentials for an existing service account.",
         list_help="List static accounts.",
     ),
     Path("static-accounts", fields=PAGE_FIELDS, list=STATIC_ACCOUNTS.list, help="List static accounts."),
@@ -66,7 +66,7 @@ PATHS = (
         fields={"name": Text("Name of the static account.", of="static-account")},
         update=partial(rotate_token_key, STATIC_ACCOUNTS),
         where=Where.ACTIVE,
-        help="Replace the key with which access tokens are requested.",
+        help="Rotate the service account key that is used to generate access tokens.",
         title="Rotate the key",
         offered_if=({"secret_type": ("access_token",)},),
     ),

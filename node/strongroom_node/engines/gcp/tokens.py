@@ -42,7 +42,7 @@ def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
 async def _issue_token(records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request) -> Response | None:
     account = require_account(records, engine, request, ACCESS_TOKEN)
     if account.token_key is None:
-        raise Internal("the record has no token key: call rotate-key")
+        raise Internal("no service account key is stored for generating access tokens: call rotate-key")
     fetch = partial(engine.gcp.fetch_access_token, account.token_key, account.token_scopes)
     with engine.track_request("login"):
         token = await engine.retry_while_new(account, fetch, is_pending=lambda error: error.code == "invalid_grant")

@@ -18,7 +18,9 @@ _FIELDS: Final = {
     "kubernetes_ca_cert": Text(
         "CA certificates of the API, in PEM. Default: the pod's CA, else the system's.", syntax="file"
     ),
-    "service_account_jwt": Text("Token with which the engine manages accounts. Default: the pod's own.", secret=True),
+    "service_account_jwt": Text(
+        "JWT that the engine uses to call the Kubernetes API. Default: the pod's service account token.", secret=True
+    ),
     "disable_local_ca_jwt": Bool("Never use the token and certificates of the pod this node runs in."),
 }
 

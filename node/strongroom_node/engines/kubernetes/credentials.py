@@ -61,7 +61,7 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     if intent.ttl < TOKEN_SECONDS_MIN:
-        raise BadRequest(f"Kubernetes issues no token for less than 10 minutes, and this TTL is {intent.ttl:.0f} s")
+        raise BadRequest(f"Kubernetes requires a token TTL of at least 10 minutes, but the TTL is {intent.ttl:.0f} s")
     client = engine.connect()
     engine.system.connection().require()
     namespace = await _select_namespace(engine, client, role, request.get("kubernetes_namespace", ""))
@@ -102,7 +102,7 @@ async def _select_namespace(engine: KubernetesSecretsEngine, client: KubernetesC
             raise BadRequest("'kubernetes_namespace' is required unless the role has a single namespace specified")
         return allowed[0]
     if not is_namespace(name):
-        raise BadRequest("kubernetes_namespace is not a valid name of a namespace")
+        raise BadRequest("kubernetes_namespace is not a valid namespace name")
     if name in allowed or "*" in allowed:
         return name
     if selector:
@@ -128,7 +128,7 @@ async def _require_unused_names(
             await engine.call(client, "lookup", "POST", f"{manifest.collection}?dryRun=All", manifest.body)
         except CallRejected as error:  # other rejections may be due to the objects that the dry run did not create
             if error.status == _CONFLICT:
-                raise BadRequest(f"{error}; name_template needs (random 10) or (uuid)") from None
+                raise BadRequest(f"{error}; add (random 10) or (uuid) to name_template") from None
 
 
 async def _create_object(

@@ -69,7 +69,7 @@ class CallRejected(BadRequest):
     """The API rejected a request with the HTTP status `status`, so the request had no effect."""
 
     def __init__(self, status: int, message: str) -> None:
-        super().__init__(f"the Kubernetes API rejects the request: {message}")
+        super().__init__(f"the Kubernetes API rejected the request: {message}")
         self.status = status
 
 
@@ -101,8 +101,8 @@ class KubernetesSecretsEngine(Engine):
             self.system.require_host_identity("set service_account_jwt")
         elif _normalize_host(config.jwt_host) != _normalize_host(config.kubernetes_host):
             raise BadRequest(
-                "kubernetes_host has changed: write service_account_jwt again, because the stored one is never sent to "
-                "another host"
+                "kubernetes_host has changed: write service_account_jwt again, "
+                "because the stored JWT is never sent to a different host"
             )
         try:
             client = create_client(
@@ -115,7 +115,9 @@ class KubernetesSecretsEngine(Engine):
         except UpstreamFailed as error:
             raise BadRequest(*error.messages) from None
         if not client.bearer:
-            raise BadRequest("service_account_jwt is not set, and the mount has no token of this node's pod")
+            raise BadRequest(
+                "service_account_jwt is not set, and no local service account token is available to this mount"
+            )
         sends_pod_token_to_custom_host = bool(config.kubernetes_host) and not config.service_account_jwt
         if sends_pod_token_to_custom_host and not (client.tls and is_pod_ca(config.kubernetes_ca_cert)):
             raise BadRequest(
@@ -165,7 +167,7 @@ def _decode_response(client: KubernetesClient, response: web.WebResponse) -> dic
     if response.status >= 500 or response.status == 429:
         raise SystemUnreachable(f"{client.base}: status {response.status} {message}".rstrip())
     if response.status == 401:
-        raise SystemRejected(f"the Kubernetes API rejects {client.bearer_source}; it may have expired")
+        raise SystemRejected(f"the Kubernetes API rejected {client.bearer_source}; it may have expired")
     if not is_from_api:  # a 404 from a proxy or another server must not be mistaken for "already deleted"
         raise SystemRejected(f"kubernetes_host does not point to a Kubernetes API (status {response.status})")
     if response.status >= 300:

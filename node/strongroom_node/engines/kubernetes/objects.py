@@ -82,7 +82,7 @@ def generate_name(role: Role, display_name: str, now: float) -> str:
         raise BadRequest(f"invalid name_template: {str(error).replace('username template', 'template')}") from None
     if not is_object_name(name):
         raise NameInvalid(
-            f"name_template generates {name[:NAME_CHARACTERS_MAX]!r}, but a Kubernetes name has at most "
+            f"name_template generates {name[:NAME_CHARACTERS_MAX]!r}, but a Kubernetes name must consist of at most "
             f"{NAME_CHARACTERS_MAX} lower-case letters and digits, with - and . between them"
         )
     return name

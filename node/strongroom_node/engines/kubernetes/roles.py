@@ -49,10 +49,15 @@ _FIELDS: Final[dict[str, Field]] = {
         common=True,
         max_length=RULES_CHARACTERS_MAX,
     ),
-    "kubernetes_role_type": Text("Role or ClusterRole.", default="Role", options=("Role", "ClusterRole")),
+    "kubernetes_role_type": Text(
+        "Kind of the Kubernetes role: Role or ClusterRole.", default="Role", options=("Role", "ClusterRole")
+    ),
     "token_default_ttl": Duration("Default TTL of tokens; at least 10 minutes.", common=True),
     "token_max_ttl": Duration("Maximum TTL of tokens."),
-    "token_default_audiences": StringList("Default audiences of tokens. Default: the API.", max_items=AUDIENCES_MAX),
+    "token_default_audiences": StringList(
+        "Default audiences of tokens. If empty, the Kubernetes API server's default audiences apply.",
+        max_items=AUDIENCES_MAX,
+    ),
     "name_template": Text("Template for the names of created objects."),
     "extra_labels": KeyValue("Labels of every created object.", max_length=METADATA_BYTES_MAX),
     "extra_annotations": KeyValue("Annotations of every created object.", max_length=METADATA_BYTES_MAX),
@@ -121,7 +126,7 @@ async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response 
     role = await ROLES.change(engine, request, update)
     warnings = [_check_name_template(role, engine.system.now())]
     if any(0 < ttl < TOKEN_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
-        warnings.append("Kubernetes issues no token for less than 10 minutes, so such requests will fail")
+        warnings.append("Kubernetes requires a token TTL of at least 10 minutes; requests with a shorter TTL will fail")
     warning = "; ".join(filter(None, warnings))
     return build_empty_response(warning) if warning else None
 

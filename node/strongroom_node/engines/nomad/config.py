@@ -54,9 +54,12 @@ def update_config(before: Config | None, request: Request) -> Config:
     try:
         base_url = parse_base_url(config.address)
     except ValueError:
-        raise BadRequest("address must be an http or https URL without user and query") from None
+        raise BadRequest("address must be an http or https URL without credentials or a query string") from None
     if before is not None and "token" not in request.fields and base_url != parse_base_url(before.address):
-        raise BadRequest("address has changed: provide the token too, because the stored one is never sent elsewhere")
+        raise BadRequest(
+            "address has changed: provide the token again, "
+            "because the stored token is never sent to a different address"
+        )
     return config
 
 
@@ -70,7 +73,9 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
     elif config.has_certificates and not parse_base_url(config.address).startswith("https:"):
         warnings.append("certificates have no effect without an https address, and the connection is not encrypted")
     if 0 < config.max_token_name_length < NAME_BYTES_MIN:
-        warnings.append(f"max_token_name_length is raised to {NAME_BYTES_MIN} in effect, so that names stay unique")
+        warnings.append(
+            f"max_token_name_length is too small to keep token names unique; {NAME_BYTES_MIN} is used instead"
+        )
     return warnings
 
 
@@ -84,7 +89,7 @@ def _is_tls_valid(config: Config) -> bool:
 
 async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
     if not engine.view.is_format_readable(REQUIRED_STORAGE_FORMAT):
-        raise BadRequest(f"the nomad engine needs storage format {REQUIRED_STORAGE_FORMAT}: upgrade all nodes first")
+        raise BadRequest(f"the nomad engine requires storage format {REQUIRED_STORAGE_FORMAT}: upgrade all nodes first")
     before = ACCESS.get(engine.view)
     config = update_config(before, request)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)

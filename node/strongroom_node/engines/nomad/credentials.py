@@ -69,7 +69,7 @@ async def _create_token(engine: NomadEngine, config: Config, role: Role, name: s
             raise build_rejection(response, config)
         token = decode_response(response, Token)
         if not (token.accessor_id and token.secret_id):
-            raise SystemUnreachable("Nomad's response has no token")
+            raise SystemUnreachable("Nomad's response does not contain a token")
     return token
 
 

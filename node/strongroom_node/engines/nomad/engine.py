@@ -140,4 +140,4 @@ def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
     if response.status in {400, 401, 403, 500}:
         hint = "ACLs must be enabled, and config/access needs a management token"
         return SystemRejected(f"Nomad rejected the request ({hint}): {describe_failure(response, config)}")
-    return SystemRejected(f"the address in config/access does not lead to Nomad's ACL API: status {response.status}")
+    return SystemRejected(f"the address in config/access does not point to Nomad's ACL API: status {response.status}")

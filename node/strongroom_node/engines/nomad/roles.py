@@ -44,7 +44,7 @@ PATHS = ROLES.paths(
         "name": Text("Name of the role."),
         "policies": StringList("Nomad policies of generated tokens. Required for the type client.", common=True),
         "type": Text(
-            "client, or management for tokens with every permission.",
+            "Token type: client, or management for tokens with every permission.",
             default="client",
             common=True,
             options=("client", "management"),

@@ -11,6 +11,6 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *credentials.PATHS),
     secrets=(credentials.USER,),
     connections=lambda engine: () if CONNECTION.get(engine.view) is None else ("",),
-    help="As the administrator in config/connection, the engine creates a user with a role's permissions "
-    "for each lease, and deletes it when the lease expires.",
+    help="Using the administrator credentials in config/connection, the engine creates a user with a role's "
+    "permissions for each lease, and deletes it when the lease expires.",
 )

@@ -60,7 +60,7 @@ def parse_connection(request: Request) -> ConnectionConfig:
     except ValueError as error:
         raise BadRequest(f"connection_uri is {error}") from None
     if len({generate_username(connection.username_template, "name", "role", now) for now in (0.0, 1.0)}) == 1:
-        raise BadRequest("username_template generates the same name each time; it needs (uuid) or (random 20)")
+        raise BadRequest("username_template generates the same name each time; add (uuid) or (random 20)")
     return connection
 
 
@@ -119,7 +119,8 @@ def _check_permissions(name: str, permissions: dict[str, dict[str, str]], valid_
     for resource_name, patterns in permissions.items():
         if unknown := patterns.keys() - valid_keys:
             raise BadRequest(
-                f"{name}: {resource_name} has {min(unknown)[:64]!r}, which is none of {', '.join(sorted(valid_keys))}"
+                f"{name}: {resource_name} has the unknown key {min(unknown)[:64]!r}; "
+                f"valid keys are {', '.join(sorted(valid_keys))}"
             )
 
 

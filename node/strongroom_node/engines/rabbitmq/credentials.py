@@ -55,7 +55,9 @@ async def _require_unused_name(engine: RabbitMQEngine, username: str) -> None:
     """Raise BadRequest if the user exists. Creating it would change its password, and revocation would delete it."""
     with suppress(ResourceNotFound):
         await engine.call_api("make", "GET", "users", username)
-        raise BadRequest(f"RabbitMQ has a user {username!r} already; username_template needs (uuid) or (random 20)")
+        raise BadRequest(
+            f"user {username!r} already exists in RabbitMQ; add (uuid) or (random 20) to username_template"
+        )
 
 
 def plan_creation_requests(

@@ -36,8 +36,8 @@ async def test_invalid_role_is_rejected(node):
     for fields, reason in (
         ({}, "did not supply credential_type"),
         ({"credential_type": "user"}, "unrecognized credential_type: 'user', not one of iam_user, assumed_role"),
-        ({"credential_type": "iam_user", "role_arns": ARN}, "role_arns is for credential_type assumed_role"),
-        ({"credential_type": "session_token", "policy_document": "{}"}, "not for session_token"),
+        ({"credential_type": "iam_user", "role_arns": ARN}, "role_arns is valid only for credential_type assumed_role"),
+        ({"credential_type": "session_token", "policy_document": "{}"}, "not session_token"),
         (
             {"credential_type": "iam_user", "policy_document": '{"a":\n'},
             r"it is not valid JSON \(line 2: expecting value",

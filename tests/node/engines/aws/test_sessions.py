@@ -63,7 +63,7 @@ async def test_federation_token_includes_group_policies(node, aws):
 
 async def test_session_token_with_mfa_requires_and_forwards_the_code(node, aws):
     await write_role(node, "session_token", mfa_serial_number="arn:aws:iam::123456789012:mfa/ann", max_sts_ttl="30m")
-    assert (await node.expect_error("read", "aws/creds/r")).messages == ("mfa_code is needed for this role",)
+    assert (await node.expect_error("read", "aws/creds/r")).messages == ("mfa_code is required for this role",)
     response = await node.request("read", "aws/creds/r", mfa_code="123456", ttl="5h")
     call = aws.calls[-1]
     assert (call["TokenCode"], call["DurationSeconds"], response.secret.ttl) == ("123456", "1800", 1800)
@@ -91,7 +91,7 @@ async def test_session_duration_is_capped_by_the_mount_max_ttl(node, aws):
     assert (await node.request("read", "aws/creds/r", ttl="2h")).secret.ttl == 1200
     assert aws.calls[-1]["DurationSeconds"] == "1200"
     await node.request("update", "sys/mounts/aws/tune", max_lease_ttl="600s", default_lease_ttl="600s")
-    assert "outlast their lease" in (await node.request("read", "aws/creds/r")).warnings[-1]
+    assert "remain valid after their lease expires" in (await node.request("read", "aws/creds/r")).warnings[-1]
 
 
 def test_merge_policies_accepts_a_single_statement_or_a_list():
@@ -146,9 +146,9 @@ async def test_group_policies_are_compacted_and_read_from_every_page(node, aws, 
 
 async def test_incomplete_role_is_stored_but_issues_no_credentials(node, aws):
     await write_role(node, "federation_token")
-    assert "policy_arns or iam_groups is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
+    assert "policy_arns or iam_groups is required" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     await write_role(node, "assumed_role", policy_document=POLICY, iam_tags="a=b")
-    assert "role_arns is needed" in (await node.expect_error("read", "aws/creds/r")).messages[0]
+    assert "role_arns is required" in (await node.expect_error("read", "aws/creds/r")).messages[0]
     assert not aws.calls
     await write_role(node, "assumed_role", role_arns=ARN.format("a"))
     assert "iam_tags has no effect" in (await node.request("read", "aws/creds/r")).warnings[0]

@@ -140,12 +140,12 @@ async def test_rejected_write_leaves_no_static_role(node, aws):
 async def test_static_role_rejects_the_user_of_another_role_or_of_the_root_config(node, moto):
     await write_role(node)
     error = await node.expect_error("update", "aws/static-roles/b", username="app", rotation_period="1h")
-    assert "another static role has the user app" in error.messages[0]
+    assert "user app is already managed by another static role" in error.messages[0]
     await node.request("delete", "aws/static-roles/app")
     keys = moto.call("iam", "CreateAccessKey", UserName="app")
     root_keys = {name: keys.findtext(f".//{{*}}{part}") for name, part in NAMES.items()}
     await node.request("update", "aws/config/root", **root_keys)
-    with pytest.raises(BadRequest, match="app is the user of config/root"):
+    with pytest.raises(BadRequest, match="app owns the credentials in config/root"):
         await write_role(node)
     assert list_access_keys(moto, "app") == [root_keys["access_key"]]
     assert isinstance(await node.expect_error("read", "aws/static-roles/app"), NotFound)

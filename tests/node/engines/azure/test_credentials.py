@@ -230,7 +230,7 @@ async def test_revocation_fails_after_the_tenant_has_changed(mount, azure):
     azure.tenants.add("other.example")
     await mount.node.request("update", "azure/config", tenant_id="other.example")
     azure.inject("GET graph", status=404)
-    with pytest.raises(RequestError, match=f"created in the tenant {TENANT}"):
+    with pytest.raises(RequestError, match=f"created in tenant {TENANT}"):
         await mount.revoke(lease)
 
 

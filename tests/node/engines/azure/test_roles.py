@@ -53,7 +53,7 @@ async def test_invalid_role_is_rejected_with_its_reason(mount, azure):
         ({"azure_groups": '[{"group_name": 7}]'}, "error parsing Azure groups"),
         ({"azure_roles": [READER] * 257}, "at most 256 Azure roles"),
         ({"azure_roles": [READER] * 2}, "duplicate role_id and scope"),
-        ({"azure_roles": [{"role_name": "Reader"}]}, "needs scope"),
+        ({"azure_roles": [{"role_name": "Reader"}]}, "requires scope"),
         ({"azure_roles": [READER | {"scope": "/a/../b"}]}, "not a valid name"),
         ({"azure_roles": [READER | {"role_id": UNKNOWN}]}, "no role found for role_id"),
         ({"azure_roles": [READER | {"role_id": mount.scope}]}, "no role found for role_id"),
@@ -61,14 +61,14 @@ async def test_invalid_role_is_rejected_with_its_reason(mount, azure):
         ({"roles": ["Contributor"]}, "multiple matches found for role_name"),
         ({"groups": ["dev"]}, "multiple matches found for group_name"),
         ({"groups": ["ops", "OPS"]}, "duplicate object_id"),
-        ({"azure_groups": [{}]}, "needs group_name or object_id"),
+        ({"azure_groups": [{}]}, "requires group_name or object_id"),
         ({"azure_groups": [{"object_id": "ops"}]}, "no group found for object_id"),
         ({"application_object_id": mount.existing.client_id}, "no application found"),
         ({**existing, "permanently_delete": True}, "permanently_delete must be false"),
         ({**existing, "persist_app": True}, "application_object_id must be empty"),
         ({**existing, "ttl": 2, "explicit_max_ttl": 1}, "ttl cannot be greater than explicit_max_ttl"),
         ({**existing, "sign_in_audience": "All"}, "Valid values are: AzureADMyOrg"),
-        ({**existing, "tags": "a b"}, "no spaces"),
+        ({**existing, "tags": "a b"}, "must not contain spaces"),
     ):
         with pytest.raises(BadRequest, match=message):
             await mount.write_role(**fields)

@@ -166,7 +166,7 @@ async def test_key_limit_error_lists_the_unleased_keys(node, gcp, root_account, 
     await node.request("read", "gcp/static-account/app/key")
     message = await explain_rejection(node, "read", "gcp/static-account/app/key")
     assert "has 10 keys" in message
-    assert message.endswith(f"has the keys {', '.join(foreign)}")
+    assert message.endswith(f"keys not managed by this mount: {', '.join(foreign)}")
     await run_due_work(node, 3660)
     assert list(app.keys) == foreign
 

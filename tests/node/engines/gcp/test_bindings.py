@@ -47,7 +47,7 @@ def test_hcl_base64_and_json_bindings_are_equivalent(text):
         ('resource "projects/p/pets/a" {}', "unsupported resource type: projects/pets"),
         ('resource "https://example.test/v1/projects/p" {}', "of googleapis.com"),
         ('resource "projects/%2e%2e" {}', "of googleapis.com"),
-        ('resource "projects/p/locations/l/instances/i" {}', "write //SERVICE.googleapis.com/NAME"),
+        ('resource "projects/p/locations/l/instances/i" {}', "use //SERVICE.googleapis.com/NAME"),
         pytest.param("".join(f'resource "buckets/{n}" {{}}\n' for n in range(101)), "at most 100", id="too-many"),
     ],
 )

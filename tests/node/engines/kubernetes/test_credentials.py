@@ -206,7 +206,7 @@ async def test_externally_deleted_or_replaced_object_does_not_fail_revocation(no
 async def test_rejected_request_creates_no_kubernetes_objects(node, cluster, namespace):
     await node.request("update", "k8s/roles/app", allowed_kubernetes_namespaces="*")
     for fields, message in (
-        ({"kubernetes_namespace": namespace, "ttl": 599}, "less than 10 minutes"),
+        ({"kubernetes_namespace": namespace, "ttl": 599}, "at least 10 minutes"),
         ({"kubernetes_namespace": namespace, "cluster_role_binding": True}, "cannot ref a Role"),
         ({"kubernetes_namespace": f"x/../{namespace}"}, "not a valid name"),
         ({}, "is required"),

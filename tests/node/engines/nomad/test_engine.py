@@ -30,7 +30,7 @@ class TestFakeNomad(NomadSuite):
         for _ in range(2):
             await configure(node, address=fake.address)
         error = await node.expect_error("update", "nomad/config/access", "root", {"address": f"{fake.address}/other"})
-        assert "provide the token too" in str(error)
+        assert "provide the token again" in str(error)
         await node.request("read", "nomad/creds/app")
         assert fake.paths() == ["PUT acl/bootstrap", "PUT acl/token"]
 

@@ -38,8 +38,14 @@ async def test_invalid_role_is_rejected(node):
         ({}, "both tags and vhosts not specified"),
         ({"vhosts": "/"}, "failed to unmarshal vhosts"),
         ({"vhosts": "[" * 100_000}, "failed to unmarshal vhosts"),
-        ({"vhosts": '{"/": {"reed": ".*"}}'}, "vhosts: / has 'reed', which is none of configure, read, write"),
-        ({"tags": "a", "vhost_topics": '{"/": {"x": {"configure": ""}}}'}, "vhost_topics: x has 'configure'"),
+        (
+            {"vhosts": '{"/": {"reed": ".*"}}'},
+            "vhosts: / has the unknown key 'reed'; valid keys are configure, read, write",
+        ),
+        (
+            {"tags": "a", "vhost_topics": '{"/": {"x": {"configure": ""}}}'},
+            "vhost_topics: x has the unknown key 'configure'",
+        ),
     ):
         with pytest.raises(BadRequest, match=reason):
             raise await node.expect_error("update", "rabbitmq/roles/app", **fields)

@@ -89,7 +89,7 @@ async def test_existing_user_with_the_same_name_is_not_deleted(node, rabbitmq):
         username_template="app-{{ unix_time }}",
         **rabbitmq.connection,
     )
-    assert "has a user" in (await node.expect_error("read", "rabbitmq/creds/app")).messages[0]
+    assert "already exists in RabbitMQ" in (await node.expect_error("read", "rabbitmq/creds/app")).messages[0]
     await revoke_all(node)
     assert rabbitmq.users == {user: {"password": "own"}}
 
