@@ -222,7 +222,7 @@ async def test_a_mistyped_placeholder_never_becomes_the_password(node, run_sql):
 @pytest.mark.parametrize(
     ("fields", "warning"),
     [
-        ({"db_name": "gp"}, 'there is no connection "gp"'),
+        ({"db_name": "gp"}, 'connection "gp" does not exist'),
         ({"db_name": "gp", "creation_statements": "ro.sql"}, "creation_statements=@FILE"),
         ({"revocation_statements": "sql/drop.sql"}, "revocation_statements=@FILE"),
         ({"creation_statements": "CREATE ROLE app -- {{name}}"}, "has no {{name}}"),
