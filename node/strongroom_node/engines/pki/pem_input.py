@@ -58,7 +58,7 @@ def select_block(text: str, field: str, labels: Collection[str], error: str) -> 
         raise BadRequest(f"{error}: {explain_missing_pem(text, field)}")
     block = next((candidate for candidate in blocks if candidate.label in labels), blocks[0])
     if block.label not in labels and (description := describe_label(block.label)):
-        raise BadRequest(f"{error}: {field} contains {description}, not {describe_label(next(iter(labels)))}")
+        raise BadRequest(f"{error}: {field} holds {description}, not {describe_label(next(iter(labels)))}")
     return block
 
 

@@ -124,7 +124,7 @@ async def test_every_key_family_can_be_imported(transit, wrap, kind, secret):
         ("ecdsa-p256", to_der(ec.generate_private_key(ec.SECP384R1())), "expected ecdsa-p256, got ecdsa-p384"),
         ("ecdsa-p256", to_der(ec.generate_private_key(ec.SECP256K1())), "expected ecdsa-p256, got ecdsa"),
         ("rsa-4096", to_der(RSA), "expected rsa-4096, got rsa-2048"),
-        ("rsa-2048", to_der(dsa.generate_private_key(1024)), "expected rsa-2048, got another"),
+        ("rsa-2048", to_der(dsa.generate_private_key(1024)), "expected rsa-2048, got a different type"),
         ("rsa-2048", b"", "cannot be unwrapped"),
     ],
     ids=lambda value: value if isinstance(value, str) else "key",
