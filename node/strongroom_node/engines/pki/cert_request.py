@@ -90,14 +90,14 @@ def parse_certificate_request(
         addresses=names.addresses,
         uris=names.uris,
         user_ids=tuple(user_ids),
-        times=ValidityRequest(
+        validity=ValidityRequest(
             int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""
         ),
         key=None if csr is None else csr.key_spec,
         exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
         source=names.source,
         keeps_subject=is_verbatim,
-        unsupported=names.unsupported,
+        unsupported_san_types=names.unsupported_san_types,
     )
 
 
@@ -132,7 +132,7 @@ def extract_csr_sans(csr: CSR) -> CertificateRequest:
         addresses=tuple(addresses),
         uris=tuple(uris),
         other_sans=tuple(other_sans),
-        unsupported=tuple(dict.fromkeys(unsupported)),
+        unsupported_san_types=tuple(dict.fromkeys(unsupported)),
         source="CSR",
     )
 

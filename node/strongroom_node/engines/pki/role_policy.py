@@ -87,14 +87,14 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     """IP SANs."""
     uris: tuple[str, ...] = ()
     user_ids: tuple[str, ...] = ()
-    times: ValidityRequest = _DEFAULT_VALIDITY
+    validity: ValidityRequest = msgspec.field(name="times", default=_DEFAULT_VALIDITY)
     """The requested validity period."""
     key: KeySpec | None = None
     exclude_common_name: bool = False
     source: str = "the API"
     keeps_subject: bool = False
     """Whether the CSR's subject is copied verbatim instead of being built."""
-    unsupported: tuple[str, ...] = ()
+    unsupported_san_types: tuple[str, ...] = msgspec.field(name="unsupported", default=())
     """Types of the CSR's SANs that a role cannot validate, and that are therefore not issued."""
 
 
@@ -134,7 +134,7 @@ def evaluate_request(
         violations += _find_uri_san_violations(role, request)
     validity = NO_VALIDITY
     try:
-        validity = compute_validity(role, request.times, limits, now)
+        validity = compute_validity(role, request.validity, limits, now)
     except IssuanceRejected as error:
         violations.append(error.violation)
     violations += _find_user_id_violations(role, request.user_ids)
@@ -212,8 +212,8 @@ def _classify_names(
         if len(common_name) > COMMON_NAME_CHARACTERS_MAX:
             warnings.append(f"{_COMMON_NAME_TOO_LONG}, so it appears only in the SANs")
             common_name = ""
-        if request.unsupported:
-            types = ", ".join(request.unsupported)
+        if request.unsupported_san_types:
+            types = ", ".join(request.unsupported_san_types)
             warnings.append(f"the CSR's SANs of type {types} were omitted, because a role cannot validate them")
     approved = ApprovedRequest(
         common_name=common_name,

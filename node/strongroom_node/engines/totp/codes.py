@@ -37,12 +37,12 @@ async def validate_code(engine: TOTPEngine, request: Request) -> Response | None
         if len(code) != key.totp.digits:
             raise BadRequest(f"invalid number of digits for the code: expected {key.totp.digits}")
         periods = key.totp.find_periods(code, now)
-        if periods.intersection(key.used):
+        if periods.intersection(key.used_time_steps):
             raise BadRequest("code already used; wait until the next time period")
         if periods:
             oldest = key.totp.counter(now) - key.totp.skew
-            used = sorted(periods.union(number for number in key.used if number >= oldest))
-            KEYS.put(tx, name, key, msgspec.structs.replace(key, used=tuple(used)))
+            used = sorted(periods.union(number for number in key.used_time_steps if number >= oldest))
+            KEYS.put(tx, name, key, msgspec.structs.replace(key, used_time_steps=tuple(used)))
     await tx.commit()
     return Response(data={"valid": bool(periods)})
 

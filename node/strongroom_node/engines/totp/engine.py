@@ -10,12 +10,12 @@ from strongroom_node.sdk.records import Records
 
 
 class StoredTOTPKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A stored key. `used` holds the time steps of accepted codes for as long as they could be replayed."""
+    """A stored key. `used_time_steps` records accepted codes for as long as they could be replayed."""
 
     totp: TOTP
     issuer: str = ""
     account: str = ""
-    used: tuple[int, ...] = ()
+    used_time_steps: tuple[int, ...] = msgspec.field(name="used", default=())
 
 
 KEYS: Final = Records("key/", StoredTOTPKey, key=str)

@@ -37,7 +37,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     def replace_key(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
         if before is None or not _has_same_codes(before.totp, key.totp):
             return key
-        return msgspec.structs.replace(key, used=before.used)
+        return msgspec.structs.replace(key, used_time_steps=before.used_time_steps)
 
     await KEYS.change(engine, request, replace_key)
     return enrollment

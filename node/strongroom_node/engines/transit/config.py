@@ -26,8 +26,8 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
     changes: dict[str, Any] = {
         field: request.fields[parameter]
         for parameter, field in (
-            ("min_decryption_version", "min_decryption"),
-            ("min_encryption_version", "min_encryption"),
+            ("min_decryption_version", "min_decryption_version"),
+            ("min_encryption_version", "min_encryption_version"),
             ("deletion_allowed", "deletion_allowed"),
             ("exportable", "exportable"),
             ("allow_plaintext_backup", "plaintext_backup"),
@@ -35,10 +35,10 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
         if parameter in request.fields
     }
     if "auto_rotate_period" in request.fields:
-        changes["auto_rotate"] = record.validate_rotation_period(request.fields["auto_rotate_period"])
-    is_minimum_raised = changes.get("min_decryption") == 0
+        changes["auto_rotate_period"] = record.validate_rotation_period(request.fields["auto_rotate_period"])
+    is_minimum_raised = changes.get("min_decryption_version") == 0
     if is_minimum_raised:
-        changes["min_decryption"] = 1
+        changes["min_decryption_version"] = 1
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None:

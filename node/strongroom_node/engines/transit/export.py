@@ -27,7 +27,7 @@ _PUBLIC_TYPES: Final = frozenset({"public-key", "certificate-chain"})
 def select_versions(key: TransitKey, text: str | None) -> list[int]:
     """Return the versions that a URL selects: one number, `latest`, or by default all readable. Raises BadRequest."""
     if text is None:
-        return list(range(max(key.first_version, key.min_decryption), key.latest_version + 1))
+        return list(range(max(key.first_version, key.min_decryption_version), key.latest_version + 1))
     if text == "latest":
         return [key.latest_version]
     if (match := _VERSION_PATTERN.fullmatch(text)) is None:

@@ -107,7 +107,7 @@ _CONVERGENT_VERSION: Final = 3
 def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, for_openbao: bool = False) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup for Vault or for OpenBao."""
     entries = [_encode_version(key, key.first_version + index, version) for index, version in enumerate(stored)]
-    readable = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
+    readable = range(max(key.first_version, key.min_decryption_version), key.latest_version + 1)
     policy: dict[str, Any] = {
         "name": name,
         **({"key_size": key.key_size} if key.key_size else {}),
@@ -116,27 +116,27 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
         "kdf": _KDFS.index(key.kdf) if key.derived else 0,
         "convergent_encryption": key.convergent,
         "exportable": key.exportable,
-        "min_decryption_version": key.min_decryption,
-        "min_encryption_version": key.min_encryption,
+        "min_decryption_version": key.min_decryption_version,
+        "min_encryption_version": key.min_encryption_version,
         "latest_version": key.latest_version,
         "archive_version": key.latest_version,
-        "archive_min_version": key.available,
-        "min_available_version": key.available,
+        "archive_min_version": key.min_available_version,
+        "min_available_version": key.min_available_version,
         "deletion_allowed": key.deletion_allowed,
         "convergent_version": -1 if key.convergent else 0,
         **_encode_type(key.kind, for_openbao=for_openbao),
-        "backup_info": _encode_stamp(key.backed_up),
-        "restore_info": _encode_stamp(key.restored),
+        "backup_info": _encode_stamp(key.backup_info),
+        "restore_info": _encode_stamp(key.restore_info),
         "allow_plaintext_backup": key.plaintext_backup,
         "version_template": "",
         "storage_prefix": "",
-        "auto_rotate_period": key.auto_rotate * _NANOSECONDS,
+        "auto_rotate_period": key.auto_rotate_period * _NANOSECONDS,
         "Imported": key.imported,
         "AllowImportedKeyRotation": key.allow_rotation,
         "soft_deleted": key.soft_deleted,
     }
     # The archive is indexed by version number and starts at 0 until the first trim.
-    archive = entries if key.available else [_EMPTY_VERSION, *entries]
+    archive = entries if key.min_available_version else [_EMPTY_VERSION, *entries]
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
 
 
@@ -243,7 +243,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         id="",
         type=key_type.name,
         created=tuple(_read_creation_time(entry) for entry in entries),
-        available=min_available_version,
+        min_available_version=min_available_version,
         derived=derived,
         convergent=convergent,
         kdf=_KDFS[_require_int(policy.get("kdf", 0))] if derived else HKDF,
@@ -251,18 +251,20 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         soft_deleted=_read_bool(policy, "soft_deleted"),
         imported=_read_bool(policy, "Imported"),
         allow_rotation=_read_bool(policy, "AllowImportedKeyRotation"),
-        auto_rotate=record.validate_rotation_period(_require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS),
+        auto_rotate_period=record.validate_rotation_period(
+            _require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS
+        ),
         key_size=len(stored[-1].secret) if key_type.family is KeyFamily.HMAC else 0,
-        backed_up=_parse_backup_stamp(policy.get("backup_info")),
-        restored=_parse_backup_stamp(policy.get("restore_info")),
+        backup_info=_parse_backup_stamp(policy.get("backup_info")),
+        restore_info=_parse_backup_stamp(policy.get("restore_info")),
     )
     settings = {
-        "min_decryption": _require_int(policy.get("min_decryption_version", 1)),
-        "min_encryption": _require_int(policy.get("min_encryption_version", 0)),
+        "min_decryption_version": _require_int(policy.get("min_decryption_version", 1)),
+        "min_encryption_version": _require_int(policy.get("min_encryption_version", 0)),
         "exportable": _read_bool(policy, "exportable"),
         "plaintext_backup": _read_bool(policy, "allow_plaintext_backup"),
     }
-    if settings["min_decryption"] < 1:
+    if settings["min_decryption_version"] < 1:
         raise BadRequest("the backup's minimum decryption version is less than 1")
     name = policy.get("name")
     return name if isinstance(name, str) else "", record.apply_settings(key, settings), stored

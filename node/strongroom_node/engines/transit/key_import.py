@@ -76,9 +76,9 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
     derived = request.get("derived", False)
     if derived and not key_type.derives:
         raise BadRequest(f"key derivation not supported for keys of type {key_type.name}")
-    auto_rotate = record.validate_rotation_period(request.get("auto_rotate_period", 0.0))
+    auto_rotate_period = record.validate_rotation_period(request.get("auto_rotate_period", 0.0))
     allow_rotation = request.get("allow_rotation", False)
-    if auto_rotate and not allow_rotation:
+    if auto_rotate_period and not allow_rotation:
         raise BadRequest("allow_rotation must be set to true if auto-rotation is enabled")
     if engine.get_key(name) is not None:
         raise BadRequest(
@@ -98,7 +98,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         plaintext_backup=request.get("allow_plaintext_backup", False),
         imported=True,
         allow_rotation=allow_rotation,
-        auto_rotate=auto_rotate,
+        auto_rotate_period=auto_rotate_period,
         key_size=len(stored.secret) if key_type.family is KeyFamily.HMAC else 0,
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     )

@@ -40,7 +40,7 @@ class KeySettings:
     convergent: bool = False
     exportable: bool = False
     plaintext_backup: bool = False
-    auto_rotate: int = 0
+    auto_rotate_period: int = 0
     key_size: int = 0
     has_vault_type_name: bool = False
     external_key_ref: str = ""
@@ -54,7 +54,7 @@ class KeySettings:
             raise BadRequest(f"key derivation and convergent encryption not supported for keys of type {key_type.name}")
         if self.convergent and key_type.family is not KeyFamily.AEAD:
             raise BadRequest(f"convergent encryption not supported for keys of type {key_type.name}")
-        if key_type.is_external and self.auto_rotate:
+        if key_type.is_external and self.auto_rotate_period:
             raise BadRequest("cannot enable auto-rotation with external keys")
         if key_type.family is KeyFamily.HMAC:
             if not HMAC_KEY_BYTES_MIN <= self.key_size <= HMAC_KEY_BYTES_MAX:
@@ -73,7 +73,7 @@ class KeySettings:
             convergent=self.convergent,
             exportable=self.exportable,
             plaintext_backup=self.plaintext_backup,
-            auto_rotate=self.auto_rotate,
+            auto_rotate_period=self.auto_rotate_period,
             key_size=self.key_size,
             has_vault_type_name=self.has_vault_type_name,
         )
@@ -129,10 +129,10 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
         "name": name,
         "type": key.type,
         "latest_version": key.latest_version,
-        "min_available_version": key.available,
-        "min_decryption_version": key.min_decryption,
-        "min_encryption_version": key.min_encryption,
-        "auto_rotate_period": key.auto_rotate,
+        "min_available_version": key.min_available_version,
+        "min_decryption_version": key.min_decryption_version,
+        "min_encryption_version": key.min_encryption_version,
+        "auto_rotate_period": key.auto_rotate_period,
         "deletion_allowed": key.deletion_allowed,
         "derived": key.derived,
         "exportable": key.exportable,
@@ -156,13 +156,13 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
         data["convergent_encryption"] = key.convergent
         if key.convergent:
             data["convergent_encryption_version"] = -1
-    for stamp, label in ((key.backed_up, "backup_info"), (key.restored, "restore_info")):
+    for stamp, label in ((key.backup_info, "backup_info"), (key.restore_info, "restore_info")):
         if stamp is not None:
             data[label] = {"time": format_micros(stamp.time), "version": stamp.version}
     if key_type.family is KeyFamily.HMAC:
         data["key_size"] = key.key_size
     else:
-        version_numbers = range(max(key.first_version, key.min_decryption), key.latest_version + 1)
+        version_numbers = range(max(key.first_version, key.min_decryption_version), key.latest_version + 1)
         data["keys"] = {
             str(version_number): _describe_version(engine, key, version_number, context)
             for version_number in version_numbers
@@ -207,7 +207,7 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
         convergent=request.get("convergent_encryption", False),
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
-        auto_rotate=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
+        auto_rotate_period=record.validate_rotation_period(request.get("auto_rotate_period", 0.0)),
         key_size=request.get("key_size", 0) or (HMAC_KEY_BYTES_MIN if is_key_size_optional else 0),
         external_key_ref=request.get("external_key_ref", ""),
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,

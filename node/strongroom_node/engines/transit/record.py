@@ -38,18 +38,16 @@ class BackupStamp(msgspec.Struct, frozen=True, array_like=True):
 class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored record of a key.
 
-    `id` is the storage prefix of its versions. `created` holds the creation times, in microseconds, of all retained
-    versions from `first_version` to `latest_version` without gaps.
-    `available` is Vault's `min_available_version`, which is 0 until the
-    first trim.
+    `id` is the storage prefix of its versions. `created` holds the creation time, in microseconds, of each version
+    from `first_version` to `latest_version`. As in Vault, `min_available_version` is 0 until the first trim.
     """
 
     id: str
     type: str
     created: tuple[int, ...]
-    available: int = 0
-    min_decryption: int = 1
-    min_encryption: int = 0
+    min_available_version: int = msgspec.field(name="available", default=0)
+    min_decryption_version: int = msgspec.field(name="min_decryption", default=1)
+    min_encryption_version: int = msgspec.field(name="min_encryption", default=0)
     derived: bool = False
     convergent: bool = False
     kdf: str = HKDF
@@ -59,10 +57,10 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     soft_deleted: bool = False
     imported: bool = False
     allow_rotation: bool = False
-    auto_rotate: int = 0
+    auto_rotate_period: int = msgspec.field(name="auto_rotate", default=0)
     key_size: int = 0
-    backed_up: BackupStamp | None = None
-    restored: BackupStamp | None = None
+    backup_info: BackupStamp | None = msgspec.field(name="backed_up", default=None)
+    restore_info: BackupStamp | None = msgspec.field(name="restored", default=None)
     has_vault_type_name: bool = False
     """True if the key was created as `ml-dsa`. A read then reports that type, or Terraform would replace the key."""
 
@@ -74,7 +72,7 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def first_version(self) -> int:
         """Return the number of the oldest retained version."""
-        return self.available or 1
+        return self.min_available_version or 1
 
     @property
     def latest_version(self) -> int:
@@ -87,9 +85,9 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def compute_next_rotation(self) -> int:
         """Return the time of the next automatic rotation in microseconds, or 0 for never."""
-        if not self.auto_rotate or self.soft_deleted or (self.imported and not self.allow_rotation):
+        if not self.auto_rotate_period or self.soft_deleted or (self.imported and not self.allow_rotation):
             return 0
-        return self.created[-1] + self.auto_rotate * MICROSECONDS
+        return self.created[-1] + self.auto_rotate_period * MICROSECONDS
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -126,9 +124,9 @@ def _select_write_version(key: TransitKey, requested_version: int, purpose: str)
         raise BadRequest(f"requested version for {purpose} is negative")
     if requested_version > key.latest_version:
         raise BadRequest(f"requested version for {purpose} is higher than the latest key version")
-    if requested_version < key.min_encryption:
+    if requested_version < key.min_encryption_version:
         raise BadRequest(f"requested version for {purpose} is less than the minimum encryption key version")
-    if requested_version < key.min_decryption:
+    if requested_version < key.min_decryption_version:
         raise BadRequest("no such key version")  # its output could not be decrypted or verified
     return requested_version
 
@@ -141,16 +139,16 @@ def select_hmac_version(key: TransitKey, requested_version: int) -> int:
         raise BadRequest("key version does not exist (cannot be negative)")
     if requested_version > key.latest_version:
         raise BadRequest(f"key version does not exist; latest key version is {key.latest_version}")
-    if requested_version < key.min_encryption:
+    if requested_version < key.min_encryption_version:
         raise BadRequest("cannot generate HMAC: version is too old (disallowed by policy)")
-    if requested_version < key.min_decryption:
+    if requested_version < key.min_decryption_version:
         raise BadRequest("no such key version")
     return requested_version
 
 
 def may_decrypt_or_verify(key: TransitKey, version_number: int) -> bool:
     """Return whether this version may be used to decrypt or verify."""
-    return max(key.min_decryption, key.first_version) <= version_number <= key.latest_version
+    return max(key.min_decryption_version, key.first_version) <= version_number <= key.latest_version
 
 
 # --- changes
@@ -177,43 +175,43 @@ def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
     """
     irreversible = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
     changed: TransitKey = msgspec.structs.replace(key, **(changes | irreversible))
-    if changed.auto_rotate and key.kind.is_external:
+    if changed.auto_rotate_period and key.kind.is_external:
         raise BadRequest("auto rotate period must be disabled on external keys")
-    for name, value in (("decryption", changed.min_decryption), ("encryption", changed.min_encryption)):
+    for name, value in (("decryption", changed.min_decryption_version), ("encryption", changed.min_encryption_version)):
         if value < 0:
             raise BadRequest(f"min {name} version cannot be negative")
         if value > key.latest_version:
             raise BadRequest(f"cannot set min {name} version of {value}, latest key version is {key.latest_version}")
-    if changed.min_decryption < key.available:
+    if changed.min_decryption_version < key.min_available_version:
         raise BadRequest("min decryption version should not be less then min available version")
-    if 0 < changed.min_encryption < changed.min_decryption:
+    if 0 < changed.min_encryption_version < changed.min_decryption_version:
         raise BadRequest(
             "cannot set min encryption/decryption values; min encryption version of "
-            f"{changed.min_encryption} must be greater than or equal to min decryption version of "
-            f"{changed.min_decryption}"
+            f"{changed.min_encryption_version} must be greater than or equal to min decryption version of "
+            f"{changed.min_decryption_version}"
         )
     return changed
 
 
 def trim_versions(key: TransitKey, version_number: int) -> tuple[TransitKey, range]:
     """Return the key record without the versions below `version_number`, and the removed numbers. Raises BadRequest."""
-    if version_number < key.available:
+    if version_number < key.min_available_version:
         raise BadRequest("minimum available version cannot be decremented")
-    if key.min_encryption == 0:
+    if key.min_encryption_version == 0:
         raise BadRequest("minimum available version cannot be set when minimum encryption version is not set")
     if version_number > key.latest_version:
         raise BadRequest(
             f"cannot set min available version of {version_number}, latest key version is {key.latest_version}"
         )
-    if version_number > key.min_encryption:
+    if version_number > key.min_encryption_version:
         raise BadRequest("minimum available version cannot be greater than minimum encryption version")
-    if version_number > key.min_decryption:
+    if version_number > key.min_decryption_version:
         raise BadRequest("minimum available version cannot be greater than minimum decryption version")
     if version_number < 1:
         raise BadRequest("minimum available version must be positive")
     trimmed_versions = range(key.first_version, version_number)
     return msgspec.structs.replace(
-        key, available=version_number, created=key.created[len(trimmed_versions) :]
+        key, min_available_version=version_number, created=key.created[len(trimmed_versions) :]
     ), trimmed_versions
 
 

@@ -233,7 +233,11 @@ def test_all_violations_are_reported_in_order():
     rejections = evaluate_request(
         Role(allow_localhost=False),
         CertificateRequest(
-            common_name="evil.com", serial_number="1", addresses=("x",), uris=("a:b",), times=ValidityRequest(ttl=10**9)
+            common_name="evil.com",
+            serial_number="1",
+            addresses=("x",),
+            uris=("a:b",),
+            validity=ValidityRequest(ttl=10**9),
         ),
         "",
         replace(LIMITS, ttl_max=10**9),

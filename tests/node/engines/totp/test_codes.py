@@ -45,7 +45,7 @@ async def test_used_code_is_rejected_for_its_whole_validity_window(totp, clock, 
     assert await totp.body("update", "code/k", {"code": code}) == {"valid": False}
     latest = (await totp.body("read", "code/k"))["code"]
     assert await totp.body("update", "code/k", {"code": latest}) == {"valid": True}
-    assert len(totp.engine.get_key("k").used) == 2, "expired codes are pruned"
+    assert len(totp.engine.get_key("k").used_time_steps) == 2, "expired codes are pruned"
 
 
 async def test_rewriting_the_same_key_does_not_reset_used_codes(totp, code):

@@ -333,7 +333,7 @@ async def test_backup_without_null_fields_and_with_local_times_is_restored(trans
     document["policy"]["keys"]["1"] = {name: value for name, value in entry.items() if value and name != "ec_d"}
     document["policy"]["backup_info"]["time"] = "1970-01-01T01:00:01.000002003+01:00"
     _, key, (version,) = gojson.decode_backup(json.dumps(document).encode())
-    assert (version.secret, key.backed_up.time) == (b"", 1_000_002)
+    assert (version.secret, key.backup_info.time) == (b"", 1_000_002)
 
 
 async def test_managed_key_of_vault_is_rejected(transit):

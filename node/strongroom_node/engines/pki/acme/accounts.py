@@ -41,7 +41,7 @@ CONTACT_CHARACTERS_MAX: Final = 254
 
 
 def _describe_account(call: ACMERequest, account: ACMEAccount, *, with_created_at: bool = False) -> dict[str, Any]:
-    return {"status": account.status, "contact": list(account.contact), "orders": f"{call.base}/orders"} | (
+    return {"status": account.status, "contact": list(account.contact), "orders": f"{call.base_url}/orders"} | (
         {"createdAt": format_timestamp(account.created)} if with_created_at else {}
     )
 
@@ -65,7 +65,7 @@ async def new_account(call: ACMERequest) -> Response:
         call,
         _describe_account(call, account, with_created_at=True),
         201 if existing_id is None else 200,
-        f"{call.base}/account/{account_id}",
+        f"{call.base_url}/account/{account_id}",
     )
 
 
@@ -115,7 +115,7 @@ def _verify_and_consume_eab(tx: Transaction, call: ACMERequest, document: Any) -
     binding = BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
     if binding is None or binding.directory != call.directory:
         raise ACMEProblem("unauthorized", "external account binding not found for this directory")
-    verify_eab(document, binding.secret, call.key, f"{call.base}/new-account")
+    verify_eab(document, binding.secret, call.key, f"{call.base_url}/new-account")
     BINDINGS.put(tx, str(eab_id), binding, None)
     return str(eab_id)
 
@@ -151,11 +151,11 @@ async def roll_over_key(call: ACMERequest) -> Response:
     inner_jws = parse_jws(call.data)
     key, data = parse_jwk(inner_jws.header.get("jwk")), inner_jws.decode_payload()
     verify_signature(inner_jws, key)
-    account_url = f"{call.base}/account/{call.account_id}"
+    account_url = f"{call.base_url}/account/{call.account_id}"
     if (
         call.account is None
         or data.get("account") != account_url
-        or inner_jws.header.get("url") != f"{call.base}/key-change"
+        or inner_jws.header.get("url") != f"{call.base_url}/key-change"
     ):
         raise ACMEProblem("malformed", "the account or url in the inner JWS does not match the request")
     if parse_jwk(data.get("oldKey")).thumbprint() != call.account.thumbprint:

@@ -39,7 +39,7 @@ def _describe_challenge(
     was_attempted = authorization.attempted_challenge == challenge_type
     document: dict[str, Any] = {
         "type": challenge_type,
-        "url": f"{call.base}/challenge/{authorization_id}/{challenge_type}",
+        "url": f"{call.base_url}/challenge/{authorization_id}/{challenge_type}",
         "status": authorization.status if was_attempted else "pending",
         "token": authorization.token,
     }
@@ -107,5 +107,5 @@ async def handle_challenge(call: ACMERequest) -> Response:
             changes |= {"status": "invalid", "error": problem.to_document()}
         authorization = await _update_authorization(call, authorization_id, authorization, **changes)
     response = build_json_response(call, _describe_challenge(call, authorization_id, authorization, challenge_type))
-    response.headers["Link"] += f', <{call.base}/authorization/{authorization_id}>;rel="up"'
+    response.headers["Link"] += f', <{call.base_url}/authorization/{authorization_id}>;rel="up"'
     return response

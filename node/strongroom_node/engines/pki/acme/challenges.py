@@ -49,7 +49,7 @@ class ChallengeProof(NamedTuple):
     """The token of a challenge and its key authorization: the token plus the account key's thumbprint."""
 
     token: str
-    authorization: str
+    key_authorization: str
 
 
 async def validate_challenge(
@@ -211,7 +211,7 @@ async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) ->
         if status // 100 == 3 and response.location:
             url = urljoin(url, response.location)
             continue
-        if status != 200 or response.body.strip() != proof.authorization.encode():
+        if status != 200 or response.body.strip() != proof.key_authorization.encode():
             raise ACMEProblem(
                 "incorrectResponse", f"{name} responded with status {status} and without the key authorization"
             )
@@ -252,7 +252,7 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
 
 async def _validate_dns_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that a TXT record holds the digest of the key authorization."""
-    expected = encode_base64url(hashlib.sha256(proof.authorization.encode()).digest())
+    expected = encode_base64url(hashlib.sha256(proof.key_authorization.encode()).digest())
     if expected not in await _query_dns(f"_acme-challenge.{name}", "TXT", config):
         raise ACMEProblem("incorrectResponse", f"_acme-challenge.{name} has no TXT record that matches the challenge")
 
@@ -274,7 +274,7 @@ def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> b
         digest = bytes(asn1.decode_der(asn1.TLV, acme_extension.value.value).data)
     except (x509.ExtensionNotFound, *UNREADABLE):
         return False
-    is_digest_correct = digest == hashlib.sha256(proof.authorization.encode()).digest()
+    is_digest_correct = digest == hashlib.sha256(proof.key_authorization.encode()).digest()
     return is_digest_correct and acme_extension.critical and [str(san.value).lower() for san in names] == [name.lower()]
 
 

@@ -40,7 +40,7 @@ _RESOLVER: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
 
 async def read_directory(engine: PKIEngine, request: Request) -> Response | None:
     """Return the directory object, which lists the URLs of the ACME resources."""
-    base = build_directory_url(engine, get_directory_path(request))
+    base_url = build_directory_url(engine, get_directory_path(request))
     names = {
         "newNonce": "new-nonce",
         "newAccount": "new-account",
@@ -50,7 +50,7 @@ async def read_directory(engine: PKIEngine, request: Request) -> Response | None
         "renewalInfo": "renewal-info",
     }
     needs_binding = load_acme_config(engine).eab_policy != "not-required"
-    document: dict[str, Any] = {name: f"{base}/{path}" for name, path in names.items()}
+    document: dict[str, Any] = {name: f"{base_url}/{path}" for name, path in names.items()}
     document["meta"] = {"externalAccountRequired": needs_binding}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(document)))
 
@@ -66,11 +66,11 @@ async def head_nonce(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _build_nonce_response(engine: PKIEngine, request: Request, status: int) -> Response:
-    base = build_directory_url(engine, get_directory_path(request))
+    base_url = build_directory_url(engine, get_directory_path(request))
     headers = {
         "Replay-Nonce": new_nonce(engine),
         "Cache-Control": "no-store",
-        "Link": f'<{base}/directory>;rel="index"',
+        "Link": f'<{base_url}/directory>;rel="index"',
     }
     return Response(raw=EncodedResponse(status, content_type=""), headers=headers)
 

@@ -103,7 +103,7 @@ async def new_order(call: ACMERequest) -> Response:
             AUTHORIZATIONS.put(tx, authorization_id, None, authorization)
             schedule_deletion(tx, f"authorization/{authorization_id}", expires)
     await tx.commit()
-    return build_json_response(call, _describe_order(call, order_id, order), 201, f"{call.base}/order/{order_id}")
+    return build_json_response(call, _describe_order(call, order_id, order), 201, f"{call.base_url}/order/{order_id}")
 
 
 def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
@@ -144,7 +144,7 @@ async def _evaluate_order(
         key=cert_request.key,
         names=names,
         addresses=addresses,
-        times=validity,
+        validity=validity,
         source="CSR",
     )
     limits = call.engine.get_validity_limits(call.engine.get_issuer(call.engine.find_issuer(issuer)))
@@ -184,13 +184,13 @@ def _describe_order(call: ACMERequest, order_id: str, order: Order) -> dict[str,
         "status": compute_status(call.engine, order),
         "expires": format_timestamp(order.expires),
         "identifiers": [{"type": identifier.type, "value": identifier.value} for identifier in order.identifiers],
-        "authorizations": [f"{call.base}/authorization/{identifier}" for identifier in order.authorizations],
-        "finalize": f"{call.base}/order/{order_id}/finalize",
+        "authorizations": [f"{call.base_url}/authorization/{identifier}" for identifier in order.authorizations],
+        "finalize": f"{call.base_url}/order/{order_id}/finalize",
     }
     times = {"notBefore": order.not_before, "notAfter": order.not_after}
     document |= {field: text for field, text in times.items() if text}
     if order.serial:
-        document["certificate"] = f"{call.base}/order/{order_id}/cert"
+        document["certificate"] = f"{call.base_url}/order/{order_id}/cert"
     return document
 
 
@@ -229,7 +229,7 @@ async def read_order(call: ACMERequest) -> Response:
 async def list_orders(call: ACMERequest) -> Response:
     """List the URLs of the account's orders."""
     order_ids = call.engine.view.list_page(f"{ORDERS.prefix}{call.account_id}/", limit=OPEN_ORDERS_MAX)
-    return build_json_response(call, {"orders": [f"{call.base}/order/{order_id}" for order_id in order_ids]})
+    return build_json_response(call, {"orders": [f"{call.base_url}/order/{order_id}" for order_id in order_ids]})
 
 
 async def finalize_order(call: ACMERequest) -> Response:
@@ -284,7 +284,7 @@ async def finalize_order(call: ACMERequest) -> Response:
         ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, last_not_after=last_not_after))
     await tx.commit()
     return build_json_response(
-        call, _describe_order(call, order_id, finalized_order), location=f"{call.base}/order/{order_id}"
+        call, _describe_order(call, order_id, finalized_order), location=f"{call.base_url}/order/{order_id}"
     )
 
 
@@ -303,7 +303,12 @@ async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
     csr_names = {
         canonicalize_ip_address(name) or name.lower() for name in (*sans.names, *sans.addresses, *common_names)
     }
-    if csr_names != {name.value for name in order.identifiers} or sans.uris or sans.other_sans or sans.unsupported:
+    if (
+        csr_names != {name.value for name in order.identifiers}
+        or sans.uris
+        or sans.other_sans
+        or sans.unsupported_san_types
+    ):
         raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
     if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
         raise ACMEProblem("badCSR", "the CSR's public key must differ from the account key (RFC 8555, section 11.1)")

@@ -36,13 +36,13 @@ VERBATIM: Final = "sign-verbatim"
 
 @dataclass(frozen=True, slots=True)
 class ACMERequest:
-    """An authenticated ACME request. `directory` is its directory's path within the mount, and `base` is its URL."""
+    """An authenticated ACME request. `directory` is the ACME directory's path in the mount, `base_url` its URL."""
 
     engine: PKIEngine
     request: Request
     config: Config
     directory: str
-    base: str
+    base_url: str
     data: dict[str, Any] = field(repr=False)
     key: Key
     nonce: str
@@ -127,7 +127,7 @@ def build_json_response(call: ACMERequest, document: dict[str, Any], status: int
 
 def build_headers(call: ACMERequest, location: str = "") -> dict[str, str]:
     """Return the headers of a successful ACME response. The mount must be tuned to allow them."""
-    headers = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base}/directory>;rel="index"'}
+    headers = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base_url}/directory>;rel="index"'}
     return {**headers, "Location": location} if location else headers
 
 
@@ -143,14 +143,14 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
     has authorized the request, so that an unauthenticated client cannot write to the replicated log.
     """
     directory = get_directory_path(request)
-    base, jws = build_directory_url(engine, directory), parse_jws(request.fields)
+    base_url, jws = build_directory_url(engine, directory), parse_jws(request.fields)
     if ("jwk" in jws.header) == ("kid" in jws.header):
         raise ACMEProblem("malformed", "the header must have either jwk or kid")
     if with_key != ("jwk" in jws.header) and not request.relative.endswith("/revoke-cert"):
         raise ACMEProblem("malformed", f"this request must have {'jwk' if with_key else 'kid'} in its header")
     account_id, account = "", None
     if "kid" in jws.header:
-        account_id, account = _load_account(engine, str(jws.header["kid"]), base, directory)
+        account_id, account = _load_account(engine, str(jws.header["kid"]), base_url, directory)
     nonce = str(jws.header.get("nonce", ""))
     _check_nonce(engine, engine.view, nonce)  # before the signature, which costs more
     key = parse_jwk(jws.header["jwk"] if account is None else account.key)
@@ -162,7 +162,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
         request,
         load_acme_config(engine),
         directory,
-        base,
+        base_url,
         jws.decode_payload(),
         key,
         nonce,
@@ -181,8 +181,8 @@ def check_eab_policy(config: Config, account: ACMEAccount) -> None:
         raise ACMEProblem("unauthorized", "the account has no external account binding, and this server requires one")
 
 
-def _load_account(engine: PKIEngine, kid: str, base: str, directory: str) -> tuple[str, ACMEAccount]:
-    account_id = kid.removeprefix(f"{base}/account/")
+def _load_account(engine: PKIEngine, kid: str, base_url: str, directory: str) -> tuple[str, ACMEAccount]:
+    account_id = kid.removeprefix(f"{base_url}/account/")
     account = ACCOUNTS.get(engine.view, account_id) if is_id(account_id) else None
     if account is None or account.directory != directory:
         raise ACMEProblem("accountDoesNotExist", "account not found in this directory")

@@ -94,15 +94,15 @@ class TidyStatus(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     state: str = "Inactive"
     options: TidyOptions = TidyOptions()
-    started: int = 0
-    finished: int = 0
+    start_time: int = msgspec.field(name="started", default=0)
+    finish_time: int = msgspec.field(name="finished", default=0)
     last_key: str = msgspec.field(name="at", default="")
-    certificates: int = 0
-    revocations: int = 0
-    account: str = ""
+    deleted_certificate_count: int = msgspec.field(name="certificates", default=0)
+    deleted_revocation_count: int = msgspec.field(name="revocations", default=0)
+    last_account_id: str = msgspec.field(name="account", default="")
     """The last ACME account that was scanned. Accounts are scanned after the certificates."""
-    accounts: int = 0
-    accounts_removed: int = 0
+    scanned_account_count: int = msgspec.field(name="accounts", default=0)
+    deleted_account_count: int = msgspec.field(name="accounts_removed", default=0)
 
 
 STATUS: Final = Records("tidy", TidyStatus)
@@ -128,7 +128,7 @@ async def start_tidy(engine: PKIEngine, options: TidyOptions) -> None:
     with engine.view.transaction() as tx:
         before = STATUS.get(tx)
         if before is None or before.state != _RUNNING:
-            STATUS.put(tx, "", before, TidyStatus(state=_RUNNING, options=options, started=engine.now()))
+            STATUS.put(tx, "", before, TidyStatus(state=_RUNNING, options=options, start_time=engine.now()))
     await tx.commit()
 
 
@@ -174,20 +174,20 @@ def _tidy_page(
     status = msgspec.structs.replace(
         status,
         last_key=keys[-1] if keys else status.last_key,
-        certificates=status.certificates + certificates,
-        revocations=status.revocations + revocations,
+        deleted_certificate_count=status.deleted_certificate_count + certificates,
+        deleted_revocation_count=status.deleted_revocation_count + revocations,
     )
     if len(keys) == PAGE_MAX:
         return status
     if options.tidy_acme:
         account_ids, removed = delete_expired_accounts(
-            tx, status.account, now, options.acme_account_safety_buffer, max_ttl
+            tx, status.last_account_id, now, options.acme_account_safety_buffer, max_ttl
         )
         status = msgspec.structs.replace(
             status,
-            account=account_ids[-1] if account_ids else status.account,
-            accounts=status.accounts + len(account_ids),
-            accounts_removed=status.accounts_removed + removed,
+            last_account_id=account_ids[-1] if account_ids else status.last_account_id,
+            scanned_account_count=status.scanned_account_count + len(account_ids),
+            deleted_account_count=status.deleted_account_count + removed,
         )
         if len(account_ids) == ACCOUNTS_PER_TRANSACTION_MAX:
             return status
@@ -195,7 +195,7 @@ def _tidy_page(
         for issuer_id in expired:
             remove_issuer(tx, issuer_id)
         update_chains(tx, signature_checks)
-    return msgspec.structs.replace(status, state="Finished", finished=now)
+    return msgspec.structs.replace(status, state="Finished", finish_time=now)
 
 
 def _may_delete_certificate(options: TidyOptions, not_after: int, now: int, *, is_revoked: bool) -> bool:
@@ -220,14 +220,14 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
 async def run_periodic_tidy(engine: PKIEngine) -> float:
     """Start auto-tidy if it is due, and continue a running operation. Return when either is due next."""
     status, config = load_tidy_status(engine), load_auto_tidy_config(engine)
-    is_due = engine.now() - status.finished >= config.interval_duration
+    is_due = engine.now() - status.finish_time >= config.interval_duration
     if config.enabled and status.state != _RUNNING and is_due:
         await start_tidy(engine, config.options)
     await continue_tidy(engine, PERIODIC_BUDGET_SECONDS)
     status = load_tidy_status(engine)
     if status.state == _RUNNING:
         return engine.now()
-    return status.finished + config.interval_duration if config.enabled else math.inf
+    return status.finish_time + config.interval_duration if config.enabled else math.inf
 
 
 # --- request handlers
@@ -272,7 +272,7 @@ async def cancel(engine: PKIEngine, _request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         before = STATUS.get(tx)
         if before is not None:
-            STATUS.put(tx, "", before, msgspec.structs.replace(before, state="Cancelled", finished=engine.now()))
+            STATUS.put(tx, "", before, msgspec.structs.replace(before, state="Cancelled", finish_time=engine.now()))
     await tx.commit()
     return Response(data=_describe_status(engine))
 
@@ -287,23 +287,23 @@ def _describe_status(engine: PKIEngine) -> dict[str, Any]:
     status = load_tidy_status(engine)
     data = {
         **_describe_options(status.options),
-        "acme_account_deleted_count": status.accounts_removed,
+        "acme_account_deleted_count": status.deleted_account_count,
         "acme_account_revoked_count": 0,
         "acme_orders_deleted_count": 0,
-        "cert_store_deleted_count": status.certificates,
+        "cert_store_deleted_count": status.deleted_certificate_count,
         "cert_metadata_deleted_count": 0,
         "cmpv2_nonce_deleted_count": 0,
         "cross_revoked_cert_deleted_count": 0,
         "missing_issuer_cert_count": 0,
         "revocation_queue_deleted_count": 0,
-        "revoked_cert_deleted_count": status.revocations,
-        "time_finished": format_timestamp(status.finished) if status.finished else None,
-        "time_started": format_timestamp(status.started),
-        "total_acme_account_count": status.accounts,
+        "revoked_cert_deleted_count": status.deleted_revocation_count,
+        "time_finished": format_timestamp(status.finish_time) if status.finish_time else None,
+        "time_started": format_timestamp(status.start_time),
+        "total_acme_account_count": status.scanned_account_count,
     }
     if status.state == "Inactive":
         data = dict.fromkeys(data)
-    elif status.finished:
+    elif status.finish_time:
         data["last_auto_tidy_finished"] = data["time_finished"]
     null_fields = dict.fromkeys(("current_cert_store_count", "current_revoked_cert_count", "error", "message"))
     return {**data, **null_fields, "state": status.state, "internal_backend_uuid": engine.mount.uuid}
