@@ -44,7 +44,7 @@ def describe_item_error(error: BaseException) -> str:
     frame = next(
         (candidate for candidate in reversed(frames) if "converters" in PurePath(candidate.filename).parts), frames[-1]
     )
-    problem = "has a setting that is not accepted here" if isinstance(error, RequestError) else "cannot be decoded"
+    problem = "has a setting that fails validation" if isinstance(error, RequestError) else "cannot be decoded"
     return f"it {problem} ({type(error).__name__} at {PurePath(frame.filename).name}:{frame.lineno})"
 
 

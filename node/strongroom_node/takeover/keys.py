@@ -50,7 +50,7 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
     config = _read_unencrypted(store, SEAL_CONFIG_PATH)
     keyring = store.get(KEYRING_KEY)
     if config is None or keyring is None:
-        raise TakeoverFailed("the source has no keyring: it is damaged, or is not an initialized Vault or OpenBao")
+        raise TakeoverFailed("the source has no keyring: it is corrupt, or is not an initialized Vault or OpenBao")
     wrapped_root_key = _read_unencrypted(store, ROOT_KEY_PATH)
     try:
         _require_seal_type(JSONFields.decode(config).text("type") or "shamir", seal)
@@ -58,13 +58,13 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
         # Before Vault 1.3, the shares combined to the root key itself.
         root_key = keys.held_key if wrapped_root_key is None else _decode_root_key(keys.seal.unwrap(wrapped_root_key))
     except FormatInvalid as error:
-        cause = "a rekey or seal migration is unfinished, or the source's root key is damaged"
+        cause = "a rekey or seal migration is unfinished, or the source's root key is corrupt"
         raise TakeoverFailed(f"the keys are wrong, {cause}: {error}") from error
     try:
         store.keyring = open_keyring(root_key, keyring.stored)
     except FormatInvalid as error:
         cause = "the keys are wrong" if wrapped_root_key is None else "a rekey or seal migration is unfinished"
-        raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is damaged") from error
+        raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is corrupt") from error
     return keys
 
 
@@ -72,13 +72,13 @@ def _read_unencrypted(store: SourceStore, key: str) -> bytes | None:
     """Return a record of the seal. Nothing has authenticated it yet, so its size is limited before it is decoded."""
     record = store.get(key)
     if record is not None and len(record.stored) > BLOB_BYTES_MAX:
-        raise TakeoverFailed(f"the source is damaged: {key} has more than {BLOB_BYTES_MAX >> 10} KiB")
+        raise TakeoverFailed(f"the source is corrupt: {key} has more than {BLOB_BYTES_MAX >> 10} KiB")
     return None if record is None else record.stored
 
 
 def _require_seal_type(stored_type: str, seal: SourceSeal | None) -> None:
     if stored_type == "multiseal":
-        raise TakeoverFailed("the source has several seals of Vault Enterprise, which is not supported")
+        raise TakeoverFailed("the source uses Vault Enterprise's multiple seals, which is not supported")
     configured_type = seal.type if seal else "shamir"
     if stored_type != configured_type:
         raise TakeoverFailed(
@@ -124,7 +124,7 @@ def _decode_root_key(plaintext: bytes) -> bytes:
         (encoded,) = decode_json(plaintext)
         return base64.b64decode(encoded, validate=True)
     except (ValueError, TypeError):
-        raise FormatInvalid("it is not a list of one key") from None
+        raise FormatInvalid("the stored root key is not a JSON list with exactly one key") from None
 
 
 async def initialize_target(key_store: RootKeyStore, keys: SourceKeys) -> bytes:

@@ -76,12 +76,12 @@ class SourceStore:
     def add(self, key: bytes, stored: bytes) -> None:
         """Copy a record. Raises TakeoverFailed for an invalid or repeated key."""
         if not 0 < len(key) <= SOURCE_KEY_BYTES_MAX:
-            raise TakeoverFailed(f"the source is damaged: a key is empty or has over {SOURCE_KEY_BYTES_MAX} bytes")
+            raise TakeoverFailed(f"the source is corrupt: a key is empty or has over {SOURCE_KEY_BYTES_MAX} bytes")
         short_key = _shorten_key(key)
         if short_key > self._greatest_key:  # most sources are sorted, and then no lookup is needed
             self._greatest_key = short_key
         elif self._store.get(short_key) is not None:
-            raise TakeoverFailed("the source is damaged: two records have the same key")
+            raise TakeoverFailed("the source is corrupt: two records have the same key")
         tail = key[_KEY_HEAD_BYTES:]
         self._store.apply([(short_key, _HEADER.pack(len(self.outcomes), len(tail)) + tail + stored)])
         self.outcomes.append(Outcome.PENDING)

@@ -56,7 +56,9 @@ class ScratchDirectory:
     def require_space(self) -> None:
         """Raise StoreFull if the disk is almost full."""
         if shutil.disk_usage(self.path).free < SPARE_BYTES:
-            raise StoreFull(f"less than {SPARE_BYTES >> 20} MiB are free in {self.path.parent}; set TMPDIR")
+            raise StoreFull(
+                f"less than {SPARE_BYTES >> 20} MiB of disk space is free in {self.path.parent}; set TMPDIR"
+            )
 
     def measure_bytes(self) -> int:
         """Return the size of the stores' files."""

@@ -29,13 +29,13 @@ class SealBlob:
         try:
             return AESGCM(key).decrypt(nonce, ciphertext, None)
         except (InvalidTag, ValueError):
-            raise FormatInvalid("the key does not decrypt it") from None
+            raise FormatInvalid("the seal blob cannot be decrypted with this key") from None
 
 
 def decode_seal_blob(data: bytes) -> SealBlob:
     """Decode a seal's protobuf message. Raises FormatInvalid."""
     if len(data) > BLOB_BYTES_MAX:
-        raise FormatInvalid("it is too large")
+        raise FormatInvalid("the seal blob is too large")
     blob = ProtobufFields(data)
     key_info = blob.message(5)
     return SealBlob(blob.data(1), blob.data(2), key_info.integer(1), key_info.text(3), key_info.data(5))

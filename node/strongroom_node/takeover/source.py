@@ -82,7 +82,7 @@ def _copy_records(
 def _reject_unsupported(store: SourceStore) -> None:
     for prefix in _ENTERPRISE_PREFIXES:
         if store.has_records(prefix):
-            raise TakeoverFailed(f"the source has {prefix} of Vault Enterprise, which is not supported")
+            raise TakeoverFailed(f"the source contains Vault Enterprise data ({prefix}), which is not supported")
     if store.get(_MIGRATION_LOCK_KEY):
         raise TakeoverFailed('a storage migration is unfinished: complete it, or run "vault operator migrate -reset"')
 

@@ -65,7 +65,7 @@ async def _decrypt_envelope(seal: Any, blob: SealBlob) -> bytes:
     if blob.mechanism == _MECHANISM_DIRECT:
         return await decrypt(WrappedKey(blob.key_id, blob.ciphertext))
     if blob.mechanism != _MECHANISM_ENVELOPE:
-        raise FormatInvalid("its mechanism is not known")
+        raise FormatInvalid("its encryption mechanism is unknown")
     return blob.decrypt(await decrypt(WrappedKey(blob.key_id, blob.wrapped_key)))
 
 

@@ -1,4 +1,4 @@
-"""`operator takeover`: exit codes, consent, keys, damaged input, and the storages."""
+"""`operator takeover`: exit codes, consent, keys, corrupt input, and the storages."""
 
 import asyncio
 import io
@@ -86,7 +86,7 @@ def test_text_report_groups_omissions_and_names_the_next_steps(command, storage,
         storage.put(f"unknown/{number:02}", {})
     code, out, _ = command("-omit=unknown/00")
     assert code == 2
-    assert "Omitted (23):\n  the record is not known:\n    unknown/00\n" in out
+    assert "Omitted (23):\n  unrecognized storage record:\n    unknown/00\n" in out
     assert "    unknown/19\n    ... and 3 more" in out
     assert re.search(rf"MB for the new storage in {tmp_path}/data, where .*B are free\n.*without consent \(22\)", out)
     code, out, _ = command("-yes", *(f"-omit=unknown/{number:02}" for number in range(23)))

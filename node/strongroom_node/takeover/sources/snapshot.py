@@ -41,7 +41,7 @@ class _LimitedStream:
         data = self._file.read(size)
         self.remaining_bytes -= len(data)
         if self.remaining_bytes < 0:
-            raise FormatInvalid("it has data outside its files")
+            raise FormatInvalid("the archive contains data outside its files")
         return data
 
 
@@ -68,7 +68,7 @@ class SnapshotReader:
             self._require_checksums(self._files.get(_CHECKSUMS_FILE, b""))
             self.index = JSONFields.decode(self._files[_META_FILE]).integer("Index")
         except FormatInvalid as error:
-            raise TakeoverFailed(f"the snapshot is damaged: {error}") from error
+            raise TakeoverFailed(f"the snapshot is corrupt: {error}") from error
         except (
             tarfile.TarError,
             gzip.BadGzipFile,
@@ -78,7 +78,7 @@ class SnapshotReader:
             LookupError,
             RecursionError,
         ) as error:
-            raise TakeoverFailed("the snapshot is truncated or damaged, or is not a Raft snapshot") from error
+            raise TakeoverFailed("the snapshot is truncated or corrupt, or is not a Raft snapshot") from error
 
     def authenticate(self, unwrap: Callable[[bytes], bytes]) -> None:
         """Verify the checksums that the source's seal has encrypted. Raises TakeoverFailed.

@@ -48,12 +48,12 @@ def _read_tree(path: Path, prefix: bytes) -> Records:
                 yield from _read_tree(path / entry.name, prefix + name + b"/")
     elif name.startswith(b"_"):
         if not path.is_file() or path.stat().st_size > RECORD_BYTES_MAX:
-            raise TakeoverFailed(f"the source is damaged: {path} is too large, or is not a regular file")
+            raise TakeoverFailed(f"the source is corrupt: {path} is too large, or is not a regular file")
         try:
             # A crash leaves an empty file. It cannot be decrypted, so it is omitted and needs consent.
             value = JSONFields.decode(path.read_bytes() or b"{}").data("Value")
         except FormatInvalid as error:
-            raise TakeoverFailed(f"the source is damaged: {path}: {error}") from error
+            raise TakeoverFailed(f"the source is corrupt: {path}: {error}") from error
         yield prefix + name[1:], value
 
 

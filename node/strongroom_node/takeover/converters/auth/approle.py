@@ -38,7 +38,7 @@ def convert(mount: SourceMount) -> None:
             digest = hmac.digest(fields.text("hmac_key").encode(), name.encode(), "sha256").hex()
             prefixes = [f"{prefix}{digest}/" for prefix in _ACCESSOR_PREFIXES]
             role = _read_role(fields)
-            with omit_on_error("its name is not valid here, or another role has the same role_id"):
+            with omit_on_error("its name is invalid, or another role has the same role_id"):
                 ROLES.put(item.tx, validate_name(record.name), None, role)
         if item.is_carried:
             _convert_secret_ids(mount, record.name, role, digest, salt)
@@ -68,7 +68,7 @@ def _read_role(fields: JSONFields) -> Role:
     prefix = fields.text("secret_id_prefix") or _SHARED_PREFIX
     hash_key = fields.text("hmac_key").encode()
     if prefix not in _ACCESSOR_PREFIXES or not hash_key:
-        raise Omitted("its secret IDs are stored in an unknown way")
+        raise Omitted("its secret IDs use an unknown storage format")
     legacy_cidrs = tuple(filter(None, fields.text("bound_cidr_list").split(",")))
     cidrs = fields.texts("secret_id_bound_cidrs")
     cidrs = fields.texts("bound_cidr_list_list") or legacy_cidrs or cidrs  # as in Vault, the legacy fields win
@@ -84,7 +84,7 @@ def _read_role(fields: JSONFields) -> Role:
         secret_id_ttl=fields.seconds("secret_id_ttl"),
         token=read_token_params(fields, "period", "policies"),
     )
-    with omit_on_error(f"it has no constraint, or a role_id of more than {ROLE_ID_CHARACTERS_MAX} characters"):
+    with omit_on_error(f"it has no bound constraint, or its role_id exceeds {ROLE_ID_CHARACTERS_MAX} characters"):
         return validate_role(role)
 
 

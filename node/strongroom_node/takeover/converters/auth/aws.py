@@ -119,12 +119,12 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
     if role.auth_type not in {IAM, EC2} or fields.integer("version") > _ROLE_VERSION:
         raise Omitted("its auth_type or its storage version is not supported")
     with omit_on_error(
-        f"its bounds are not valid here: a principal with * before the account ID, a session, an account's root, or "
-        f"more than {roles.PRINCIPALS_MAX} principals"
+        "its bound constraints are invalid: a principal with * before the account ID, a session, an account's root, "
+        f"or more than {roles.PRINCIPALS_MAX} principals"
     ):
         roles.validate_role(role)
     if role.auth_type == EC2:
-        item.report_change("only one AWS certificate is built in: add your regions' under config/certificate")
+        item.report_change("only one AWS certificate is built in: add those of your regions under config/certificate")
     return role
 
 

@@ -55,7 +55,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, stored_as=GO_NAMES)
     retries = fields.integer("OcspMaxRetries") if fields.has("OcspMaxRetries") else None
     request = read_request(fields, roles.PATHS, "certs/{name}", stored_as=_ROLE_FIELDS, ocsp_max_retries=retries)
-    with omit_on_error(f"its certificates cannot be parsed, or are more than {roles.CERTIFICATES_MAX}"):
+    with omit_on_error(f"its certificates cannot be parsed, or their number exceeds {roles.CERTIFICATES_MAX}"):
         return roles.update_role(Role(certificate="", token=token), request)
 
 

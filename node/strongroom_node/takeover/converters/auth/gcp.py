@@ -64,7 +64,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
     )
     if role.type not in {IAM, GCE} or len(role.bound_instance_groups) > roles.GROUPS_MAX:
         raise Omitted(f"its type is not supported, or it has more than {roles.GROUPS_MAX} instance groups")
-    with omit_on_error("its bindings or its max_jwt_exp are not valid here"):
+    with omit_on_error("its bindings or its max_jwt_exp are invalid"):
         return roles.validate_role(role)
 
 

@@ -30,7 +30,7 @@ def convert(mount: SourceMount) -> None:
 
 def _read_config(_item: Item, fields: JSONFields) -> Config:
     token = read_token_params(fields, "max_ttl", "ttl")
-    with omit_on_error("its organization or base_url is not valid here"):
+    with omit_on_error("its organization or base_url is invalid"):
         return Config(
             organization=validate_key(fields.text("organization")),
             organization_id=fields.integer("organization_id"),

@@ -38,7 +38,9 @@ def convert(mount: SourceMount) -> None:
 def _read_config(item: Item, fields: JSONFields) -> Config:
     extensions = fields.texts("unsupported_critical_cert_extensions")
     if extensions:
-        item.report_change("a provider's certificate with one of unsupported_critical_cert_extensions is rejected")
+        item.report_change(
+            "unsupported_critical_cert_extensions has no effect: certificates with such extensions are rejected"
+        )
     settings = apply_request_fields(
         Config(state_key=random_bytes(32), unsupported_critical_cert_extensions=extensions),
         read_request(fields, config.PATHS, "config", *_CONFIG_FIELDS),
@@ -53,9 +55,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, *LEGACY_LIMITS, "bound_cidrs", "num_uses")
     role_type = fields.text("role_type") or "jwt"
     request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS, role_type=role_type)
-    with omit_on_error(
-        "it has no bound constraint, or its bound_claims, claim_mappings or poll_interval are not valid here"
-    ):
+    with omit_on_error("it has no bound constraint, or its bound_claims, claim_mappings or poll_interval are invalid"):
         return roles.update_role(Role(role_type=role_type, user_claim="", token=token), request)
 
 

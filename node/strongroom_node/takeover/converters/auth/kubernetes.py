@@ -30,14 +30,14 @@ def convert(mount: SourceMount) -> None:
 def _read_config(_item: Item, fields: JSONFields) -> Config:
     stored_as = {"kubernetes_host": "host", "kubernetes_ca_cert": "ca_cert"}
     request = read_request(fields, config.PATHS, "config", *_CONFIG_FIELDS, stored_as=stored_as)
-    with omit_on_error("its kubernetes_host or pem_keys are not valid here"):
+    with omit_on_error("its kubernetes_host or pem_keys are invalid"):
         return config.build_config(None, request)
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, *LEGACY_LIMITS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
     request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
-    with omit_on_error("its bound names or its namespace selector are not valid here"):
+    with omit_on_error("its bound names or its namespace selector are invalid"):
         return roles.update_role(Role(token=token), request)
 
 

@@ -57,12 +57,12 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
     values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # empty is not the default
     request = read_request(fields, config.PATHS, "config", *_FIELDS, stored_as=_GO_FIELDS, **values)
-    with omit_on_error("its url, TLS settings, userfilter or schema are not valid here"):
+    with omit_on_error("its url, TLS settings, userfilter or schema are invalid"):
         converted = config.update_config(Config(token=token), request)
     if fields.text("groupfilter") and check_group_filter(converted.settings):
-        item.report_change("its groupfilter is not valid here, so logins fail until it is corrected")
+        item.report_change("its groupfilter is invalid, so logins fail until it is corrected")
     if not converted.settings.deny_null_bind:
-        item.report_change("an empty password no longer logs in, although deny_null_bind is false")
+        item.report_change("logins with an empty password are now rejected, although deny_null_bind is false")
     return converted
 
 

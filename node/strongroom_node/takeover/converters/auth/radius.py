@@ -20,7 +20,9 @@ def convert(mount: SourceMount) -> None:
     convert_config(mount, "config", CONFIG, _read_config)
     for record in mount.scan("user/"):
         if record.name != record.name.lower():  # carrying it would grant policies that the user did not have
-            mount.omit(f"users/{record.name}", "it never applied, because logins look for lower-case names", record)
+            mount.omit(
+                f"users/{record.name}", "it never took effect, because logins look up lowercase usernames", record
+            )
     convert_records(
         mount, "user/", "users/", "mappings", USERS, _read_user, build_key=build_user_key, is_essential=True
     )

@@ -46,7 +46,7 @@ def convert_records(
     for record in mount.scan(prefix):
         with mount.item(path + record.name, kind, is_essential=is_essential) as item:
             fields = item.read_json(record)
-            with omit_on_error("its name is not valid here"):
+            with omit_on_error("its name is invalid"):
                 key = build_key(record.name)
             if records.get(item.tx, key) is not None:
                 raise Omitted("its name differs from another one only in case")

@@ -48,7 +48,7 @@ def _check_config(namespace: SourceNamespace, item: Item, config: ProviderConfig
     try:
         provider: Provider = import_module(BUILTIN[config.plugin]).PROVIDER
     except ImportError:
-        raise Omitted(f"the extra strongroom[{config.plugin}] is not installed") from None
+        raise Omitted(f"the optional dependency group strongroom[{config.plugin}] is not installed") from None
     with omit_on_error("it has settings that its plugin does not support"):
         parse_settings(provider.config_fields, config.values)
     return provider

@@ -40,7 +40,7 @@ _UNSUPPORTED_TABLES: Final = (
     ("workflows/", "sys/workflows/manage/", "workflows are not supported"),
 )
 """The source's prefix, the API's prefix and the reason, for the tables of features that this server lacks."""
-_UNKNOWN_RECORD_REASON: Final = "the record is not known"
+_UNKNOWN_RECORD_REASON: Final = "unrecognized storage record"
 
 
 def discard_node_state(namespace: SourceNamespace) -> None:
@@ -51,7 +51,7 @@ def discard_node_state(namespace: SourceNamespace) -> None:
         for record in filter(None, records):
             namespace.store.settle(record.number, Outcome.OBSOLETE)
     if any(namespace.store.has_records(f"{namespace.prefix}sys/counters/activity/{log}/") for log in ("log", "local")):
-        namespace.report_change("sys/internal/counters/activity", "client counts are not carried")
+        namespace.report_change("sys/internal/counters/activity", "client counts are not carried over")
     namespace.discard(*_NODE_STATE_KEYS)
     mount_prefixes = {mount.entry.storage_prefix for mount in namespace.mounts.values()}
     for directory in ("logical/", "auth/"):

@@ -45,7 +45,7 @@ def convert_mount_tables(namespace: SourceNamespace) -> None:
             try:
                 _convert_entry(namespace, fields, is_auth=is_auth)
             except Omitted as error:
-                raise TakeoverFailed(f"the mount table {escape_path(record.key)} is damaged: {error}") from error
+                raise TakeoverFailed(f"the mount table {escape_path(record.key)} is corrupt: {error}") from error
     missing_mounts = [
         mount for mount in build_default_mounts(namespace.conversion.now) if mount.path not in namespace.mounts
     ]
@@ -62,7 +62,7 @@ def _iter_entries(namespace: SourceNamespace, key: str) -> Iterator[tuple[Record
             document = JSONFields.decode(decompress(record.peek()))
             entries = [JSONFields(entry) for entry in document.raw("entries") or ()] if record is table else [document]
         except Omitted as error:
-            raise TakeoverFailed(f"the mount table {escape_path(record.key)} is damaged: {error}") from error
+            raise TakeoverFailed(f"the mount table {escape_path(record.key)} is corrupt: {error}") from error
         namespace.store.settle(record.number, Outcome.CARRIED)
         yield from ((record, entry) for entry in entries)
 
@@ -192,11 +192,11 @@ def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
     fields.ignore("mount_state")  # Vault leaves it at "unmounting" permanently when it moves an auth method
     if fields.boolean("tainted"):
         raise Omitted("it was being disabled or moved")
-    with omit_on_error("its path or its options are not valid here"):
+    with omit_on_error("its path or its options are invalid"):
         path = normalize_mount_path(fields.text("path"), is_auth=entry.is_auth)
         mount.namespace.components.plugins.check_mountable(entry)
     if path != entry.path or (not entry.is_auth and path.startswith(PROTECTED_PATHS)):
-        raise Omitted("its path is not valid here")
+        raise Omitted("its path is invalid")
 
 
 def convert_mounts(namespace: SourceNamespace) -> None:

@@ -47,11 +47,11 @@ def _convert_record(
     if fields.boolean("tainted"):
         raise Omitted("it was being deleted")
     if path != f"{parent.path}{name}/" or not is_valid_name(name) or len(ancestors) >= DEPTH_MAX:
-        raise Omitted(f"its name is not valid here, or it is nested more than {DEPTH_MAX} levels deep")
+        raise Omitted(f"its name is invalid, or it is nested more than {DEPTH_MAX} levels deep")
     if not namespace_id or parse_suffix("." + namespace_id) != namespace_id or fields.text("uuid") != uuid:
         raise Omitted("its ID has an unsupported form")
     if store.get(namespace_id) is not None or store.get_child(parent.namespace.id, name) is not None:
-        raise Omitted("another namespace has its ID or name")
+        raise Omitted("another namespace has the same ID or name")
     unlock_key = fields.text("unlock_key")
     return NamespaceRecord(
         id=namespace_id,

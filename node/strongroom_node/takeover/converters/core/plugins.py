@@ -60,8 +60,8 @@ def _read_identity(fields: JSONFields) -> tuple[str, str, str]:
     """Return the kind, name and version of a catalog entry or a pin."""
     kind = fields.choice("type", ("", *KINDS))
     if not (kind and is_valid_name(fields.text("name"))):
-        raise Omitted("its type or its name is not valid here")
-    with omit_on_error("its version is not valid here"):
+        raise Omitted("its type or its name is invalid")
+    with omit_on_error("its version is invalid"):
         return kind, fields.text("name"), normalize_version(fields.text("version"))
 
 

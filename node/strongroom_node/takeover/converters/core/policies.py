@@ -21,7 +21,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
         if not item.is_carried:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in(item.tx, record.name, DENY_ALL_TEXT)
-                item.report_change("the policy is omitted, so tokens that have it are denied everything")
+                item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
 def _read_text(item: Item, name: str, fields: JSONFields) -> str:

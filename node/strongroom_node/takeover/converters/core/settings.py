@@ -24,7 +24,7 @@ def convert_settings(namespace: SourceNamespace) -> None:
     if record := namespace.get("sys/uiconfig_plaintext"):  # a copy outside the keyring, for a sealed server
         namespace.store.settle(record.number, Outcome.OBSOLETE)
     if namespace.get("sys/counters/activity/config"):
-        namespace.report_change("sys/internal/counters/config", "client counting and its settings do not exist here")
+        namespace.report_change("sys/internal/counters/config", "client counting and its settings are not supported")
     _convert_rotation(namespace)
     _convert_autopilot(namespace)
 
@@ -53,7 +53,7 @@ def _read_audited_headers(fields: JSONFields) -> dict[str, Any]:
 def _read_ui_headers(fields: JSONFields) -> dict[str, Any]:
     source_headers = fields.object("headers")
     headers = {name: list(source_headers.texts(name)) for name in source_headers.list_names()}
-    with omit_on_error("a header is not valid here"):
+    with omit_on_error("a header is invalid"):
         for name, values in headers.items():
             validate_ui_header(name, values)
     return headers
@@ -71,7 +71,7 @@ _SETTINGS: Final[tuple[tuple[str, str, str, Callable[[JSONFields], dict[str, Any
 def _convert_rotation(namespace: SourceNamespace) -> None:
     with namespace.item("sys/rotate/config") as item:
         fields = item.track(JSONFields(namespace.store.keyring.rotation_config))
-        with omit_on_error("its limits are not valid here"):
+        with omit_on_error("its limits are invalid"):
             config = RotationConfig(
                 operations_max=min(fields.integer("MaxOperations") or OPERATIONS_MAX_DEFAULT, OPERATIONS_MAX_DEFAULT),
                 interval_seconds=int(fields.seconds("Interval")),

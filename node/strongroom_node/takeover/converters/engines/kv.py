@@ -138,7 +138,7 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
     if len(versions) > VERSIONS_MAX or numbers.start < 1 or any(number not in versions for number in numbers):
         raise Omitted(f"its version numbers have a gap, or it has more than {VERSIONS_MAX} versions")
     custom = fields.text_map(10)
-    with omit_on_error("its custom_metadata is not valid here"):
+    with omit_on_error("its custom_metadata is invalid"):
         custom_metadata.validate(custom)
     fields.ignore(_METADATA_VERSION_FIELD)
     authors: dict[bytes, int] = {}

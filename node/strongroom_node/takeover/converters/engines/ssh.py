@@ -57,7 +57,7 @@ def _read_ca_key(mount: SourceMount, item: Item, key: str) -> str:
 
 
 def _build_issuer(private_text: str, public_text: str, name: str = "", issuer_id: str = "") -> StoredCA:
-    with omit_on_error("its key type is not supported, or its two keys do not match"):
+    with omit_on_error("its key type is not supported, or its public and private keys do not match"):
         private_key = import_key_pair(private_text, public_text)
     return build_stored_ca(private_key, public_text, name=name, inherited_id=issuer_id)
 
@@ -73,7 +73,7 @@ def _convert_issuers(mount: SourceMount) -> None:
             fields = item.read_json(record)
             fields.ignore("id", "version")
             item.path = f"issuer/{fields.text('name') or record.name}"
-            with omit_on_error("the mount has too many issuers, or the name is not valid here"):
+            with omit_on_error("the mount has too many issuers, or the name is invalid"):
                 check_issuer_limit(item.tx)
                 name = validate_issuer_name(item.tx, fields.text("name"))
             stored = _build_issuer(fields.text("private_key"), fields.text("public_key"), name, record.name)
@@ -88,7 +88,7 @@ def _read_role(item: Item, fields: JSONFields) -> SigningRole | OTPRole:
     for name in _TEMPLATE_GRANTS:
         if fields.boolean(name):
             item.report_change(f"{name} has no effect: such template values are rejected")
-    with omit_on_error("its settings are not valid here"):
+    with omit_on_error("its settings are invalid"):
         if key_type == "ca":
             return validate_signing_role(_read_signing_role(item, fields))
         fields.ignore("algorithm_signer", "not_before_duration", "issuer_ref")  # upgrades set them for every role

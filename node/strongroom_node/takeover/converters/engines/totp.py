@@ -20,11 +20,13 @@ def convert(mount: SourceMount) -> None:
             KEYS.put(item.tx, record.name, None, _read_key(item.read_json(record)))
         has_keys |= item.is_carried
     if has_keys:
-        mount.report_change("code", "used codes are not carried, so one that has not expired is accepted once more")
+        mount.report_change(
+            "code", "used codes are not carried over, so one that has not expired is accepted once more"
+        )
 
 
 def _read_key(fields: JSONFields) -> StoredTOTPKey:
-    with omit_on_error("its secret, period, digits or skew is not valid here"):
+    with omit_on_error("its secret, period, digits or skew is invalid"):
         totp = TOTP(
             secret=decode_secret(fields.text("key").strip()),
             period=fields.integer("period"),

@@ -57,7 +57,7 @@ def _convert_config(mount: SourceMount) -> None:
 def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
     key, version_records = _read_key(mount, item, name)
     if not is_name(name):
-        raise Omitted("its name is not valid here")
+        raise Omitted("its name is invalid")
     key = msgspec.structs.replace(key, id=generate_key_id())
     KEYS.put(item.tx, name, None, key)
     for start in range(0, len(version_records), _VERSIONS_PER_TRANSACTION):
@@ -67,7 +67,9 @@ def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
     if rotation := key.compute_next_rotation():
         item.report_rotation(rotation / MICROSECONDS)
     if key.convergent:
-        item.report_change("with associated_data, new ciphertexts differ from the old ones, so equality searches miss")
+        item.report_change(
+            "with associated_data, new ciphertexts differ from the old ones, so equality lookups fail to match"
+        )
 
 
 def _put_versions(key: TransitKey, first_version: int, version_records: list[VersionRecord], tx: Transaction) -> None:

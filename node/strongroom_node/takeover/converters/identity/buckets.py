@@ -31,7 +31,7 @@ def require_readable(record: Record) -> Iterator[None]:
     except Exception as error:
         if is_item_error(error):
             reason = describe_item_error(error)
-            raise TakeoverFailed(f"{escape_path(record.key)} restricts access, but is damaged: {reason}") from error
+            raise TakeoverFailed(f"{escape_path(record.key)} restricts access, but is corrupt: {reason}") from error
         raise
 
 
@@ -79,7 +79,7 @@ def read_policies(names: tuple[str, ...]) -> dict[str, Any]:
 def report_root_policy(item: Item, names: tuple[str, ...]) -> None:
     """Report if `read_policies` drops `root`, which old versions of Vault accepted."""
     if "root" in sanitize_policies(names):
-        item.report_change("it loses the policy root")
+        item.report_change("the root policy is removed from it")
 
 
 def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace) -> Alias:
@@ -104,6 +104,6 @@ def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace
 
 def check_limits(record: Entity | Group) -> None:
     """Raise Omitted if the API would reject a record's name or metadata."""
-    with omit_on_error("its name or its metadata is not valid here"):
+    with omit_on_error("its name or its metadata is invalid"):
         validate_name(record.name)
         validate_metadata(record.metadata or {})

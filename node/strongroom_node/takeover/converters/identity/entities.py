@@ -13,7 +13,7 @@ from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_storage.transaction import Transaction
 
-_ALIAS_CONFLICT_REASON: Final = "another entity has one of its aliases, perhaps in another case"
+_ALIAS_CONFLICT_REASON: Final = "another entity has the same alias (compared case-insensitively)"
 
 
 def convert_entities(namespace: SourceNamespace) -> None:
@@ -41,7 +41,7 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
         buckets.check_limits(entity)
         buckets.report_root_policy(item, fields.texts(8))
         if entities.get_by_name(tx, entity.name):
-            raise Omitted("another entity has its name, perhaps in another case")
+            raise Omitted("another entity has the same name (compared case-insensitively)")
         if any(entities.get_by_alias(tx, alias.mount_accessor, alias.name) for alias in entity.aliases):
             raise Omitted(_ALIAS_CONFLICT_REASON)
         _put_entity(tx, entity)
@@ -88,7 +88,7 @@ def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
             else:
                 aliases[alias.mount_accessor, keys.encode_name(alias.name)] = alias
         _put_entity(tx, replace(entity, name=f"omitted-{entity.id}", aliases=tuple(aliases.values())))
-    disable_entity(namespace, entity.id, "it cannot be carried")
+    disable_entity(namespace, entity.id, "it cannot be converted")
     for conflicting_id in conflicting_ids:
         disable_entity(namespace, conflicting_id, _ALIAS_CONFLICT_REASON)
 

@@ -19,8 +19,8 @@ from strongroom_node.takeover.records import Record
 DENY_ALL_POLICY: Final = "takeover-deny-all"
 
 _MEMBERS_PER_TRANSACTION: Final = 1000
-_ALIAS_CONFLICT_REASON: Final = "another group has its alias, perhaps in another case"
-_FOREIGN_MEMBER_REASON: Final = "it is a member of a group in a namespace that is not its own or below it"
+_ALIAS_CONFLICT_REASON: Final = "another group has the same alias (compared case-insensitively)"
+_FOREIGN_MEMBER_REASON: Final = "it is a member of a group outside its namespace and that namespace's descendants"
 
 
 def convert_groups(namespace: SourceNamespace) -> None:
@@ -61,7 +61,7 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
         if group.type not in {"internal", "external"}:
             raise Omitted("its type is not supported")
         if store.get_group_by_name(group.name):
-            raise Omitted("another group has its name, perhaps in another case")
+            raise Omitted("another group has the same name (compared case-insensitively)")
         if conflicting_group:
             raise Omitted(_ALIAS_CONFLICT_REASON)
         groups.put(item.tx.at(store.view), None, group)
@@ -72,7 +72,7 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
         groups.put(
             tx, None, replace(group, name=f"omitted-{group.id}", alias=None if conflicting_group else group.alias)
         )
-    _deny_members(namespace, group.id, "it cannot be carried")
+    _deny_members(namespace, group.id, "it cannot be converted")
     if conflicting_group:  # a login that reports the alias joins only that group
         _deny_members(namespace, conflicting_group.id, _ALIAS_CONFLICT_REASON)
 
@@ -104,7 +104,7 @@ def _deny_members(namespace: SourceNamespace, group_id: str, reason: str) -> Non
             groups.put(tx, group, replace(group, **buckets.read_policies((*(group.policies or ()), DENY_ALL_POLICY))))
     path = f"identity/group/id/{group_id}"
     namespace.omit(path, reason)
-    namespace.report_change(path, f"its members are denied everything until you remove its policy {DENY_ALL_POLICY}")
+    namespace.report_change(path, f"its members are denied all access until you remove its policy {DENY_ALL_POLICY}")
 
 
 def _add_entities(lineage: list[SourceNamespace], group_id: str, entity_ids: tuple[str, ...]) -> None:

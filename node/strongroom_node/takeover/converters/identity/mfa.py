@@ -50,7 +50,7 @@ def _read_method(fields: ProtobufFields) -> MFAMethod:
         raise Omitted("its type is not supported")
     number, read = _READERS[method_type]
     request = Request(Operation.UPDATE, "", fields=read(fields.message(number)) | {"username_format": fields.text(5)})
-    with omit_on_error("its settings are not valid here"):
+    with omit_on_error("its settings are invalid"):
         settings = PARSERS[method_type](request)
     return MFAMethod(id=buckets.require_id(fields.text(3)), name=fields.text(2), settings=settings)
 
@@ -166,7 +166,7 @@ def _put_enforcement(namespace: SourceNamespace, enforcement: Enforcement, metho
     path = f"identity/mfa/login-enforcement/{enforcement.name}"
     if store.get_enforcement(enforcement.name):
         enforcement = replace(enforcement, name=f"{enforcement.name}-{enforcement.id}")
-        namespace.report_change(path, f"another enforcement has its name, so it is named {enforcement.name}")
+        namespace.report_change(path, f"another enforcement has the same name, so it is renamed to {enforcement.name}")
     with store.view.transaction() as tx:
         for method in methods:
             tx.put(records.METHOD + method.id, records.encode(method))

@@ -122,7 +122,7 @@ def _read_token_ttl(mount: SourceMount, item: Item, fields: JSONFields, name: st
 
 def _read_template(fields: JSONFields) -> str:
     text = fields.text("template")
-    with omit_on_error("its template is not valid here"):
+    with omit_on_error("its template is invalid"):
         validate_template(text)
     return text
 
@@ -154,7 +154,7 @@ def _drop_wildcard(ids: Iterable[str]) -> tuple[str, ...]:
 def _read_client(mount: SourceMount, item: Item, fields: JSONFields) -> OIDCClient:
     fields.ignore("name", "namespace_id")
     if fields.has("authorization_code") and not fields.boolean("authorization_code"):
-        raise Omitted("it may not use the authorization code flow, which is the only one here")
+        raise Omitted("it disables the authorization code flow, which is the only supported flow")
     if fields.boolean("client_credentials"):
         item.report_change("the client credentials flow is not supported")
     return OIDCClient(

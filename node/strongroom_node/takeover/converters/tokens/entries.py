@@ -121,7 +121,7 @@ def require_supported(namespace: SourceNamespace, entry: TokenEntry, fields: JSO
     for namespace_id in auth.raw("external_namespace_policies") or ():
         other = namespace.conversion.namespaces.get(namespace_id)
         if other is not None and not other.path.startswith(namespace.path):
-            raise Omitted("it has policies of a namespace that is not below its own")
+            raise Omitted("it has policies from a namespace that is not a descendant of its own")
 
 
 def complete_entry(

@@ -13,7 +13,7 @@ def convert_roles(namespace: SourceNamespace) -> None:
     """Convert the token roles."""
     for record in namespace.scan("sys/token/roles/"):
         with namespace.item(f"auth/token/roles/{record.name}", "roles") as item:
-            with omit_on_error("its bound CIDRs or its combination of settings are not valid here"):
+            with omit_on_error("its bound CIDRs or its combination of settings are invalid"):
                 role = _read_role(record.name, item.read_json(record))
                 validate_role(role)
             ROLES.put(item.tx.at(namespace.components.tokens.view), record.name, None, role)

@@ -78,7 +78,9 @@ async def test_omitted_entity_and_the_other_owner_of_its_alias_are_disabled(tmp_
         assert [number for number in range(1, 10) if components.identity.is_active(make_id(number))] == [1, 9]
         assert components.identity.get_policies(make_id(9)) == ("own",)
     assert list(list_reasons(node.report)) == [f"identity/entity/id/{make_id(number)}" for number in (2, 3, 4, 5)]
-    assert list_reasons(node.report, "changed")[f"identity/entity/id/{make_id(1)}"] == "it loses the policy root"
+    assert (
+        list_reasons(node.report, "changed")[f"identity/entity/id/{make_id(1)}"] == "the root policy is removed from it"
+    )
 
 
 async def test_members_of_an_omitted_group_are_denied_everything(tmp_path):
@@ -128,7 +130,7 @@ def test_corrupt_record_that_may_restrict_access_stops_the_takeover(tmp_path, ke
     storage = SourceStorage()
     mount = put_identity(storage)
     (mount if key else storage).put(key or "sys/login-mfa/enforcement/a", b"\xff")
-    with pytest.raises(TakeoverFailed, match="restricts access, but is damaged"):
+    with pytest.raises(TakeoverFailed, match="restricts access, but is corrupt"):
         plan(storage, tmp_path)
 
 

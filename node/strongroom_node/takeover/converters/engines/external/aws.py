@@ -61,7 +61,7 @@ def _read_root(fields: JSONFields) -> RootConfig:
         **{name: fields.texts(name) for name in ("sts_fallback_endpoints", "sts_fallback_regions")},
         "max_retries": fields.integer("max_retries") if fields.has("max_retries") else None,
     }
-    with omit_on_error("its keys, endpoints or username_template are not accepted here"):
+    with omit_on_error("its keys, endpoints or username_template are invalid"):
         return config.update_root(None, build_request(config.PATHS, "config/root", data))
 
 
@@ -69,7 +69,7 @@ def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
     fields.ignore("version")
     credential_types = fields.texts("credential_types")
     if len(credential_types) != 1 or fields.boolean("prohibit_flexible_cred_path"):
-        raise Omitted("it was written with the fields policy or arn: write it with credential_type")
+        raise Omitted("it uses the legacy field policy or arn: recreate it with credential_type")
     return {
         "credential_type": credential_types[0],
         **{name: fields.text(name) for name in _ROLE_STRING_FIELDS},

@@ -19,7 +19,7 @@ def convert(mount: SourceMount) -> None:
         with mount.item("config/access", is_essential=True) as item:
             fields = item.read_json(record)
             request = build_request(config.PATHS, "config/access", {name: fields.text(name) for name in config.FIELDS})
-            with omit_on_error("its address, scheme or token is not accepted here"):
+            with omit_on_error("its address, scheme or token is invalid"):
                 ACCESS.put(item.tx, "", None, config.parse_config(request))
     for record in mount.scan("policy/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
@@ -30,7 +30,9 @@ def convert(mount: SourceMount) -> None:
 
 def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
     if fields.text("token_type") == "management":  # here, the role would start to issue unrestricted tokens
-        raise Omitted("its token_type needs the ACL system that Consul 1.11 removed: write it with consul_policies")
+        raise Omitted(
+            "its token_type requires the legacy ACL system, removed in Consul 1.11: recreate it with consul_policies"
+        )
     return {
         **{name: fields.text(name) for name in ("policy", "token_type", "consul_namespace", "partition")},
         **{name: fields.texts(name) for name in ("policies", "consul_roles", "service_identities", "node_identities")},
@@ -43,7 +45,7 @@ def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
 def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
     """Convert the lease of a token. Vault stores its accessor under the name `token`."""
     if lease.internal.text("version") != "token":
-        raise Omitted("it is a token of the ACL system that Consul 1.11 removed")
+        raise Omitted("it is a token of the legacy ACL system, removed in Consul 1.11")
     role_name = lease.internal.text("role")
     role = ROLES.get(mount.view, role_name) or Role()
     internal = {

@@ -127,8 +127,8 @@ def _read_connection(fields: JSONFields, now: float) -> Config:
     details.ignore("backend")  # Terraform sends it, and no plugin reads it
     data = {name: details.raw(name) for name in _CONNECTION_DETAIL_FIELDS} | _read_engine_settings(fields, now)
     request = build_request(connections.PATHS, "config/{name}", data)
-    reason = "its address, root_rotation_statements or username_template is not accepted here"
-    with omit_on_error(f"{reason}: a URL must not name files, such as sslrootcert"):
+    reason = "its address, root_rotation_statements or username_template is invalid"
+    with omit_on_error(f"{reason}: a URL must not reference files, such as sslrootcert"):
         return connections.update_connection(None, request)
 
 
@@ -147,7 +147,7 @@ def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None
 
 def _validate_statements(config: Config | None, *statement_lists: tuple[str, ...]) -> None:
     if config is not None and not config.is_external:
-        with omit_on_error("its statements cannot be parsed here"):
+        with omit_on_error("its statements cannot be parsed"):
             for statements in statement_lists:
                 parse_statements(statements, registry.load_plugin(config.plugin_name).dialect)
 
@@ -205,7 +205,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     )
     _validate_statements(config, role.rotation_statements)
     if config is not None and config.username == role.username:
-        item.report_change("its password is no longer rotated, because it is that of the connection's root user")
+        item.report_change("its password is no longer rotated, because its user is the connection's root user")
     STATIC_ROLES.put(item.tx, name, None, role)
     due_at = compute_due_time(item, role, now, account.time("next_vault_rotation"))
     schedule_rotation(mount, item, static_roles.ROTATE.name, name, due_at, role.db_name)

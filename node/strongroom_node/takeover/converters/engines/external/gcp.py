@@ -72,7 +72,7 @@ def _read_config(fields: JSONFields, now: float) -> Config:
 def _read_account_name(fields: JSONFields) -> AccountName:
     email = fields.text("EmailOrId")
     if not EMAIL.fullmatch(email):
-        raise Omitted("it has no service account's email")
+        raise Omitted("it has no valid service account email")
     return AccountName(fields.text("Project"), email)
 
 
@@ -90,7 +90,7 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
     fields.ignore("Name", "RawBindings")
     is_roleset = records is ROLESETS
     account = _read_managed_account(fields, _read_account_name(fields.object("AccountId") if is_roleset else fields))
-    with omit_on_error("its bindings name a resource that is not supported"):
+    with omit_on_error("its bindings reference a resource that is not supported"):
         grants = canonicalize_bindings(account.bindings)
     records.put(item.tx, name, None, account)
     previous_ledger = LEDGERS.get(item.tx, account.email)
@@ -109,7 +109,7 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
 def _read_managed_account(fields: JSONFields, name: AccountName) -> ManagedAccount:
     bindings = merge_bindings((fields.raw("Bindings") or {}).items())  # the roles are the keys of an object
     if len(bindings) > RESOURCES_MAX:
-        raise Omitted(f"its bindings name more than {RESOURCES_MAX} resources")
+        raise Omitted(f"its bindings reference more than {RESOURCES_MAX} resources")
     secret_type = fields.choice("SecretType", (ACCESS_TOKEN, ACCOUNT_KEY))
     account = ManagedAccount(secret_type=secret_type, project=name.project, email=name.email, bindings=bindings)
     if secret_type == ACCOUNT_KEY:

@@ -29,14 +29,14 @@ def convert(mount: SourceMount) -> None:
             fields = item.read_json(record)
             data: dict[str, Any] = {name: fields.text(name) or None for name in _CONFIG_STRING_FIELDS}
             data["disable_local_ca_jwt"] = fields.boolean("disable_local_ca_jwt")
-            with omit_on_error("its kubernetes_host or service_account_jwt is not accepted here"):
+            with omit_on_error("its kubernetes_host or service_account_jwt is invalid"):
                 CONFIG.put(item.tx, "", None, config.update_config(None, build_request(config.PATHS, "config", data)))
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             data = _read_role_fields(item.read_json(record))
             request = build_request(roles.PATHS, "roles/{name}", {"name": record.name, **data})
             role = roles.update_role(None, request, mount.conversion.now)
-            with omit_on_error("its generated_role_rules are not valid here"):
+            with omit_on_error("its generated_role_rules are invalid"):
                 rules = parse_rules(role.generated_role_rules) if role.generated_role_rules else ()
             ROLES.put(item.tx, ROLES.key(request), None, replace(role, rules=rules))
     omit_wal(mount, "Name")
@@ -72,11 +72,11 @@ def _list_object_paths(internal: JSONFields) -> list[str]:
     )
     is_cluster_wide = internal.boolean("cluster_role_binding")
     if internal.text("created_role_binding") != name or created_role not in {"", name}:
-        raise Omitted("its objects have different names")
+        raise Omitted("its Kubernetes objects have different names")
     if not name:
         return []
     if not (is_namespace(namespace) and is_object_name(name) and role.kubernetes_role_type in {"Role", "ClusterRole"}):
-        raise Omitted("it names an invalid object")
+        raise Omitted("it references an invalid Kubernetes object")
     return [manifest.path for manifest in plan_objects(role, namespace, name, is_cluster_wide=is_cluster_wide)]
 
 

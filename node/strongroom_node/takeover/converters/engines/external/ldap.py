@@ -80,7 +80,7 @@ def convert(mount: SourceMount) -> None:
 
 def _validate_name(name: str) -> str:
     if name != name.lower():
-        raise Omitted("its name has capital letters, so no request can reach it")
+        raise Omitted("its name contains uppercase letters, so no request can reach it")
     return validate_nested_name(name)
 
 
@@ -103,7 +103,7 @@ def _convert_config(mount: SourceMount, item: Item, fields: JSONFields) -> None:
         "rotation_schedule": times.schedule,
         "rotation_window": times.window,
     }
-    with omit_on_error("its url, TLS settings, bind account, schema or password length are not accepted here"):
+    with omit_on_error("its url, TLS settings, bind account, schema or password length are invalid"):
         converted = config.update_config(None, build_request(config.PATHS, "config", data), now)
     rotated_at = settings.time("last_bind_password_rotation")
     previous_password = settings.text("last_bind_password")
@@ -126,7 +126,7 @@ def _read_role(fields: JSONFields, name: str, now: float) -> Role:
         default_ttl=fields.seconds("default_ttl"),
         max_ttl=fields.seconds("max_ttl"),
     )
-    with omit_on_error("its username_template or one of its LDIF templates is not accepted here"):
+    with omit_on_error("its username_template or one of its LDIF templates is invalid"):
         username = generate_username(role, name, "token", now)
         plan_account(role, build_values(username, "password", name, "token", (now, now)))
     return role
@@ -200,13 +200,13 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     """Convert the lease of a dynamic account or of a check-out."""
     if lease.secret_type == check_outs.CHECK_OUT.name:
         return ConvertedLease(check_outs.CHECK_OUT.name, _convert_check_out(mount, item, lease))
-    with omit_on_error("its deletion_ldif is not accepted here"):
+    with omit_on_error("its deletion_ldif is invalid"):
         deletion = render_ldif(
             "deletion_ldif", lease.internal.text("deletion_ldif"), lease.internal.raw("template_data")
         )
     distinguished_names = (normalize_dn(record.dn) for record in deletion.records if isinstance(record, DeleteRecord))
     reservation = Reservation(lease.id, list(dict.fromkeys(distinguished_names)))
-    with omit_on_error("another lease has an entry of the same name"):
+    with omit_on_error("another lease has an LDAP entry with the same DN"):
         reservation.acquire(mount.engine, item.tx.at(mount.view))
     internal = {"name": lease.internal.text("name"), "ldif": [deletion.text], "ids": {}, **reservation.encode()}
     return ConvertedLease(credentials.ACCOUNT.name, internal)

@@ -20,7 +20,7 @@ def convert(mount: SourceMount) -> None:
         with mount.item("config/connection", is_essential=True) as item:
             fields = item.read_json(record)
             data = {name: fields.text(name) for name in _CONNECTION_FIELDS}
-            with omit_on_error("its connection_uri or username_template is not accepted here"):
+            with omit_on_error("its connection_uri or username_template is invalid"):
                 connection = config.parse_connection(build_request(config.PATHS, "config/connection", data))
             CONNECTION.put(item.tx, "", None, connection)
     if record := mount.get("config/lease"):

@@ -39,7 +39,7 @@ def omit_wal(mount: SourceMount, *name_fields: str) -> None:
     for entry in scan_wal(mount):
         name = entry.data.raw(*name_fields)
         subject = f"{entry.kind} {name}" if isinstance(name, str) else entry.kind
-        reason = f"an interrupted change ({subject}) is not rolled back, and may have left an object to delete"
+        reason = f"an interrupted change ({subject}) is not rolled back, and may have left an orphaned object"
         mount.omit(f"wal/{entry.record.name}", reason, entry.record)
 
 

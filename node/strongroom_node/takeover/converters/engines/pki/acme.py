@@ -58,7 +58,9 @@ def convert_acme(mount: SourceMount) -> None:
                 else:
                     _convert_account(item, account_id, item.read_json(record))
     if has_orders:
-        mount.report_change("acme", "orders and authorizations are not carried, so clients validate their names again")
+        mount.report_change(
+            "acme", "orders and authorizations are not carried over, so clients validate their names again"
+        )
     mount.discard("acme/account-thumbprints/", "acme/validations/")
 
 
@@ -70,7 +72,7 @@ def _read_config(mount: SourceMount, fields: JSONFields) -> Config:
         eab_policy=fields.text("eab_policy_name"),
         max_ttl=int(fields.seconds("max_ttl")),
     )
-    with omit_on_error("its default role or the cluster path is missing, or an address is not valid here"):
+    with omit_on_error("its default role or the cluster path is missing, or an address is invalid"):
         return validate_config(cast("PKIEngine", mount.engine), config)
 
 
@@ -83,7 +85,7 @@ def _read_binding(binding_id: str, fields: JSONFields) -> ExternalAccountBinding
     fields.ignore_default("key-type", "hs")
     secret = fields.data("private-bytes")
     if not secret or not is_id(binding_id):
-        raise Omitted("it has no key, or its ID is not valid here")
+        raise Omitted("it has no key, or its ID is invalid")
     return ExternalAccountBinding(
         secret=secret, directory=_read_directory(fields), created=int(fields.time("created-on"))
     )
@@ -94,7 +96,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
     with omit_on_error("the type or size of its key is not supported"):
         key = parse_jwk(decode_json(fields.data("jwk")))
     if not is_id(account_id) or not fields.text("status"):
-        raise Omitted("it has no status, or its ID is not valid here")
+        raise Omitted("it has no status, or its ID is invalid")
     binding = fields.raw("eab")
     account = ACMEAccount(
         key=encode_jwk(key),

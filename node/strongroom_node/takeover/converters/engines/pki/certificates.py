@@ -70,7 +70,7 @@ def convert_certificates(mount: SourceMount) -> None:
         with mount.item(f"cert/{record.name}", "revocations", is_essential=True) as item:
             has_orphans |= not _convert_revocation(item, item.read_json(record), issuers)
     if has_orphans:
-        reason = "some revoked certificates have no issuer here; import it to list them on its own CRL"
+        reason = "the issuer of some revoked certificates is missing; import it to list them on its own CRL"
         mount.report_change("certs/revoked", reason)
     for record in mount.scan("config/issuer/", include_settled=True):
         with mount.item(f"issuer/{record.name}", is_essential=True) as item:

@@ -60,7 +60,7 @@ def _read_crl_config(fields: JSONFields) -> CRLConfig:
         max_crl_entries=fields.integer("max_crl_entries") or DEFAULT_CRL_CONFIG.max_crl_entries,
         **{name: fields.text(name) or getattr(DEFAULT_CRL_CONFIG, name) for name in _CRL_DURATIONS},
     )
-    with omit_on_error("its durations are not valid here"):
+    with omit_on_error("its durations are invalid"):
         return validate_crl_config(config)
 
 

@@ -121,11 +121,13 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
     )
     revocation_signer = find_revocation_signer(engine, ca_id)
     if revocation_signer is not None and revocation_signer.signer.is_external:  # the conversion is offline
-        mount.report_change("crl", "a CA has no CRL until its external key has signed one, a minute after the start")
+        mount.report_change("crl", "a CA has no CRL until its external key has signed one, a minute after startup")
     elif revocation_signer is not None:
         mount.conversion.run(publish_crl(engine, ca_id))
     elif complete_crl:
-        mount.omit("crl", "an old CRL cannot be stored, and no issuer of its CA may sign another", complete_crl.record)
+        mount.omit(
+            "crl", "an old CRL cannot be stored, and no issuer of its CA can sign a new one", complete_crl.record
+        )
 
 
 def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevocationList) -> Iterator[str]:

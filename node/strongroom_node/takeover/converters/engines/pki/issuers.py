@@ -99,7 +99,7 @@ def _convert_directory(
             fields.ignore_default("id", record.name)
             if record.name != default and len(names.keys() | {default} - {""}) >= ISSUERS_MAX:
                 raise Omitted(f"a mount can have at most {ISSUERS_MAX} {kind}s")
-            with omit_on_error("its name is not valid here"):
+            with omit_on_error("its name is invalid"):
                 name = check_name(NameDirectory(names=names), path, fields.text("name"))
             convert_entry(item, record.name, fields)
         if item.is_carried:
@@ -141,7 +141,7 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
     key_id = fields.text("key_id")
     key = item.tx.get_checked(KEYS + key_id, LoadedKey) if key_id else None
     if key_id and (key is None or key.stored.public != encode_public_der(certificate.public_key())):
-        item.report_change("it cannot sign, because its key is not carried")
+        item.report_change("it cannot sign, because its key is not carried over")
         key_id = ""
     revoked_at = read_revocation_time(fields)
     issuer = Issuer(

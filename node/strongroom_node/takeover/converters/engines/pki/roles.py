@@ -18,8 +18,8 @@ def convert_roles(mount: SourceMount) -> None:
         with mount.item(f"roles/{record.name}", "roles") as item:
             role = _read_role(item.read_json(record))
             if not is_name(record.name):
-                raise Omitted("its name is not valid here")
-            with omit_on_error("its key size, times, OIDs or lists are not valid here"):
+                raise Omitted("its name is invalid")
+            with omit_on_error("its key size, times, OIDs or lists are invalid"):
                 ROLES.put(item.tx, record.name, None, validate_role(role))
     for record in mount.scan("cel/role/"):
         mount.omit(f"cel/roles/{record.name}", "CEL roles are not supported", record)
