@@ -43,7 +43,9 @@ async def write_cors(engine: "SystemEngine", request: Request) -> None:
     if "*" in origins and len(origins) > 1:
         raise BadRequest("to allow all origins the '*' must be the only value for allowed_origins")
     if "*" in origins and request.get("allow_credentials"):
-        raise BadRequest("allow_credentials needs allowed_origins that are named: with '*' every page could use them")
+        raise BadRequest(
+            "allow_credentials requires explicit allowed_origins: with '*', any website could send credentials"
+        )
     cors_settings = {
         "enabled": True,
         "allowed_origins": origins,
@@ -166,7 +168,7 @@ PATHS = (
         update=write_ui_header,
         delete=delete_ui_header,
         sudo=True,
-        help="Custom headers of UI responses.",
+        help="Configure a custom header of UI responses.",
     ),
     Path(
         "config/auditing/request-headers",
@@ -181,7 +183,7 @@ PATHS = (
         update=write_audited_header,
         delete=delete_audited_header,
         sudo=True,
-        help="Request headers that audit records show.",
+        help="Configure a request header to include in audit records.",
     ),
     Path(
         "config/state/sanitized",

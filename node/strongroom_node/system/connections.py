@@ -40,7 +40,7 @@ PATHS = allow_in_namespaces(
         "connections",
         read=list_connections,
         where=Where.ACTIVE,
-        response_fields={"connections": AnyValue("The systems, in the order of their mounts.")},
+        response_fields={"connections": AnyValue("The external systems, ordered by mount.")},
         help="Show the external systems that engines connect to.",
         description="The state is unused, ok, slow (over a second), refused (bad credentials) or away (unreachable).",
     ),

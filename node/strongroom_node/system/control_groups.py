@@ -167,13 +167,13 @@ async def authorize_request(engine: "SystemEngine", request: Request) -> Respons
         if pending.denial is not None:
             raise BadRequest("the request was denied")
         if not any(approvers.is_member(caller, factor) for factor in pending.factors):
-            warnings.append("the approval does not count: the caller is in none of the groups that may approve")
+            warnings.append("the approval does not count: the caller is not a member of any approver group")
         elif not any(approvers.may_approve(caller, pending, factor) for factor in pending.factors):
             raise BadRequest("token owner cannot be approver")
         elif reviewer.has_approved(pending):
             raise BadRequest("approver has already authorized")
         elif len(pending.authorizations) >= AUTHORIZATIONS_MAX:
-            raise BadRequest(f"a request has at most {AUTHORIZATIONS_MAX} authorizations")
+            raise BadRequest(f"a request can have at most {AUTHORIZATIONS_MAX} authorizations")
         else:
             pending = replace(pending, authorizations=(*pending.authorizations, caller))
             store.put_in(tx, pending)
@@ -247,7 +247,7 @@ PATHS: Final = allow_in_namespaces(
     ),
     Path(
         "config/control-group",
-        fields={"max_ttl": Duration("The longest time for which a request waits for approval; 0 for no limit.")},
+        fields={"max_ttl": Duration("Maximum time that a request waits for approval; 0 for no limit.")},
         read=read_config,
         update=write_config,
         delete=delete_config,

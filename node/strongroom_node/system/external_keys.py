@@ -92,16 +92,14 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Create, replace or patch a configuration."""
     view, name = _get_view(engine), _get_config_name(request)
     if not view.is_format_readable(_STORAGE_FORMAT_MIN):
-        raise BadRequest(
-            "external keys need storage format 4, which not all nodes of this cluster support yet: upgrade them first"
-        )
+        raise BadRequest("external keys require storage format 4; upgrade all nodes of the cluster first")
     before = _require_config(view, request) if request.operation is Operation.PATCH else None
     plugin = request.get("plugin") or (before.plugin if before else "")
     if not plugin:
         raise BadRequest('missing required field "plugin"')
     values = _merge_values(before.values if before else {}, request, "plugin", "verify")
     if _REDACTED in values.values():
-        raise BadRequest(f'"{_REDACTED}" is not a credential: send the real one, or use PATCH to keep it')
+        raise BadRequest(f'"{_REDACTED}" is a placeholder: send the actual credential, or use PATCH to keep it')
     config = ProviderConfig(plugin=plugin, values=values)
     if before is not None:
         await _require_credentials_for_new_address(before, config, request)
@@ -123,7 +121,8 @@ async def _require_credentials_for_new_address(before: ProviderConfig, after: Pr
         fields = (await load_provider(before.plugin)).config_fields
         if omitted_secrets := [name for name in before.values if fields[name].secret and name not in request.data]:
             raise BadRequest(
-                f"another address or TLS verification needs the credentials again: {', '.join(omitted_secrets)}"
+                "credentials must be provided again when the address or TLS verification changes: "
+                f"{', '.join(omitted_secrets)}"
             )
 
 
@@ -277,6 +276,6 @@ PATHS: Final = allow_in_namespaces(
         fields=_KEY | {"mount": MountPath("Path of the mount.")},
         update=add_grant,
         delete=remove_grant,
-        help="Let a mount use a key.",
+        help="Grant a mount access to a key.",
     ),
 )

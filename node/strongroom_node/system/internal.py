@@ -138,7 +138,7 @@ PATHS = allow_in_namespaces(
     Path(
         "internal/specs/openapi",
         fields={
-            "generic_mount_paths": Bool("Write mount paths as parameters.", query=True, default=False),
+            "generic_mount_paths": Bool("Represent mount paths as path parameters.", query=True, default=False),
             "mount": Text("Describe only the mount at this path, such as `transit/` or `auth/ldap/`.", query=True),
             "context": Text("Context for readers of the document."),
         },

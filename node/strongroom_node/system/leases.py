@@ -183,7 +183,7 @@ def _parse_prefix(request: Request) -> str:
     return prefix
 
 
-_LEASE: Final[dict[str, Field]] = {"lease_id": Text("The lease."), "url_lease_id": Text("The lease, in the URL.")}
+_LEASE: Final[dict[str, Field]] = {"lease_id": Text("The lease ID."), "url_lease_id": Text("The lease ID, in the URL.")}
 _SYNC: Final[dict[str, Field]] = {"sync": Bool("Whether to wait until the revocation is complete.", default=True)}
 _RENEW: Final[dict[str, Field]] = {**_LEASE, "increment": Duration("Requested TTL in seconds, counted from now.")}
 _REVOKE: Final[dict[str, Field]] = {**_LEASE, **_SYNC}

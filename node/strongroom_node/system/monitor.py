@@ -19,10 +19,10 @@ async def stream_log(engine: "SystemEngine", request: Request) -> Response:
     """Stream new log lines until the client disconnects."""
     level = parse_level(request.get("log_level") or "info")
     if level is None:
-        raise BadRequest(f"unknown log_level; one of {', '.join(LEVELS)}")
+        raise BadRequest(f"unknown log_level; must be one of {', '.join(LEVELS)}")
     log_format = (request.get("log_format") or "standard").lower()
     if log_format not in FORMATS:
-        raise BadRequest(f"unknown log_format; one of {', '.join(FORMATS)}")
+        raise BadRequest(f"unknown log_format; must be one of {', '.join(FORMATS)}")
     return Response(stream=Stream(engine.core.host.follow_log(level, log_format), "text/plain; charset=utf-8"))
 
 
@@ -39,6 +39,6 @@ PATHS = (
         where=Where.OWN,
         on_secondary=OnSecondary.LOCAL,
         streams=True,
-        help="Follow the log of this node.",
+        help="Stream the log of this node.",
     ),
 )

@@ -77,7 +77,7 @@ async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
 
 def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:
     if len(metadata) > METADATA_KEYS_MAX:
-        raise BadRequest(f"custom_metadata has at most {METADATA_KEYS_MAX} keys")
+        raise BadRequest(f"custom_metadata can have at most {METADATA_KEYS_MAX} keys")
     for key, value in metadata.items():
         if not isinstance(value, str):
             raise BadRequest("custom_metadata values must be strings")
@@ -168,9 +168,11 @@ def _require_granting_depth(engine: "SystemEngine", request: Request, *, needs_s
 
 
 _TARGET: Final[dict[str, Field]] = {"path": MountPath("Path of a descendant namespace.")}
-_UNLOCK_KEY: Final[dict[str, Field]] = {"unlock_key": Text("The key that locking returned.", secret=True)}
+_UNLOCK_KEY: Final[dict[str, Field]] = {
+    "unlock_key": Text("The unlock key returned when the namespace was locked.", secret=True)
+}
 _NAMESPACE: Final[dict[str, Field]] = {
-    "id": Text("ID of the namespace, which its tokens and leases end in."),
+    "id": Text("ID of the namespace, used as the suffix of its tokens and lease IDs."),
     "uuid": Text("Unique ID of the namespace."),
     "path": Text("Path from the root namespace."),
     "custom_metadata": Map("Metadata of the namespace."),
@@ -208,7 +210,7 @@ PATHS: Final = allow_in_namespaces(
         "namespaces/{path+}",
         fields={
             "path": MountPath("Name of the child namespace."),
-            "custom_metadata": Map("Metadata of the namespace: strings by name."),
+            "custom_metadata": Map("Metadata of the namespace, as string key-value pairs."),
             "force": Bool("For a deletion: abandon the leases that cannot be revoked. Needs sudo.", query=True),
         },
         read=read_namespace,
@@ -222,7 +224,7 @@ PATHS: Final = allow_in_namespaces(
         "internal/ui/namespaces",
         read=list_accessible,
         any_token=True,
-        response_fields={"keys": StringList("Paths of the namespaces, relative to the request's.")},
+        response_fields={"keys": StringList("Paths of the namespaces, relative to the request's namespace.")},
         help="List the namespaces in which the caller has a permission.",
     ),
 )

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _NAMES_CHECKED_MAX: Final = 100
 """Bounds the lookups and warnings for a generated policy."""
 
-_ENTROPY_SOURCE_NOTE = "passwords always come from the kernel's generator."
+_ENTROPY_SOURCE_NOTE = "passwords are always generated from the kernel's CSPRNG."
 
 
 async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
@@ -129,7 +129,7 @@ def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> in
 
 _NAME = {"name": Text("Name of the policy.")}
 _CASE_INSENSITIVE_NAME = {"name": WrittenName("Name of the policy.")}
-_TEXT = {"policy": Text("The policy, in HCL or JSON, or base64 of it.", max_length=BASE64_LENGTH_MAX)}
+_TEXT = {"policy": Text("The policy in HCL or JSON, optionally base64-encoded.", max_length=BASE64_LENGTH_MAX)}
 
 PATHS = allow_in_namespaces(
     Path("policies/acl", list=list_policies, help="List the policies."),
@@ -144,20 +144,20 @@ PATHS = allow_in_namespaces(
         setting=True,
         help="Read, write or delete a policy.",
     ),
-    Path("policy", read=list_policies_legacy, list=list_policies_legacy, help="List the policies; the older path."),
+    Path("policy", read=list_policies_legacy, list=list_policies_legacy, help="List the policies (legacy path)."),
     Path(
         "policy/{name+}",
         fields={
             **_CASE_INSENSITIVE_NAME,
             **_TEXT,
-            "rules": Text("The older name of policy.", deprecated=True, max_length=BASE64_LENGTH_MAX),
+            "rules": Text("Deprecated alias of policy.", deprecated=True, max_length=BASE64_LENGTH_MAX),
         },
         read=read_policy_legacy,
         update=write_policy,
         delete=delete_policy,
         list=list_policies_by_prefix,
         record=_get_policy_index,
-        help="Read, write or delete a policy; the older path.",
+        help="Read, write or delete a policy (legacy path).",
     ),
     Path("policies/password", list=list_password_policies, help="List the password policies."),
     Path(

@@ -54,7 +54,7 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     path = normalize_quota_path(engine.components, request.get("path", ""))
     role = request.get("role", "")
     if role and not has_roles(engine.components, path):
-        raise BadRequest("'role' needs the path of an auth method that has roles: approle, jwt, oidc or kubernetes")
+        raise BadRequest("'role' requires the path of an auth method that has roles: approle, jwt, oidc or kubernetes")
     rule = RateLimit(
         name=request.get("name"),
         rate=rate,
@@ -125,14 +125,14 @@ PATHS = (
         "quotas/config",
         fields={
             "enable_rate_limit_audit_logging": Bool("Audit requests that a rate limit rejected."),
-            "enable_rate_limit_response_headers": Bool("Show clients their limits in headers."),
-            "rate_limit_exempt_paths": StringList("Paths that no rate limit counts."),
-            "absolute_rate_limit_exempt_paths": StringList("More exempt paths, relative to the root namespace."),
+            "enable_rate_limit_response_headers": Bool("Add rate limit headers to responses."),
+            "rate_limit_exempt_paths": StringList("Paths that are exempt from rate limits."),
+            "absolute_rate_limit_exempt_paths": StringList("Additional exempt paths, relative to the root namespace."),
         },
         read=read_config,
         update=write_config,
         setting=True,
-        help="Settings of all quotas.",
+        help="Configure the settings that apply to all quotas.",
         title="Quota settings",
     ),
     Path("quotas/rate-limit", list=list_quotas, help="List the rate limits."),
@@ -140,11 +140,11 @@ PATHS = (
         "quotas/rate-limit/{name}",
         fields={
             "name": Text("Name of the quota."),
-            "type": Text("Kind of quota: rate-limit."),
+            "type": Text("Type of the quota: rate-limit."),
             "path": Text("Namespace, mount or path that is limited; empty for all."),
             "role": Text("Login role that is limited."),
             "rate": Number("Requests per interval."),
-            "interval": Duration("Length of the window."),
+            "interval": Duration("Length of the rate limit interval."),
             "block_interval": Duration("How long a client is blocked after exceeding the limit."),
             "inheritable": Bool("Apply to child namespaces too."),
             **_GROUPING_FIELDS,

@@ -100,7 +100,14 @@ _FIELDS = {
 
 PATHS = (
     # This path has no field for the key: the ACL checks the request path, so a field would bypass deny rules.
-    Path("raw", fields=_QUERY, read=read_entry, list=list_keys, sudo=True, help="Entries of the barrier."),
+    Path(
+        "raw",
+        fields=_QUERY,
+        read=read_entry,
+        list=list_keys,
+        sudo=True,
+        help="List the raw storage entries behind the barrier.",
+    ),
     Path(
         "raw/{path+}",
         opaque=True,
@@ -110,6 +117,6 @@ PATHS = (
         delete=delete_entry,
         list=list_keys,
         sudo=True,
-        help="One entry of the barrier.",
+        help="Read, write or delete a raw storage entry behind the barrier.",
     ),
 )

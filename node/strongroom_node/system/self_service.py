@@ -15,7 +15,7 @@ async def authorize_self_service(components: Components, request: Request, *, ig
     if request.auth is None:
         raise PermissionDenied
     if request.auth.num_uses:
-        raise BadRequest(f"a token with limited uses cannot call {request.path}")
+        raise BadRequest(f"a use-limited token cannot call {request.path}")
     acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
     is_denied = acl.check(Operation.UPDATE, request.path).capability_bits & capability.DENY
     if is_denied or (not ignores_conditions and acl.find_conditional_permissions(request.operation, request.path)):

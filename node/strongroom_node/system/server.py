@@ -43,7 +43,7 @@ async def set_log_level(engine: "SystemEngine", request: Request) -> None:
     level_name = str(request.get("level", ""))
     level = parse_level(level_name)
     if level is None:
-        raise BadRequest(f'invalid level provided: "{level_name[:32]}"; one of {", ".join(LEVELS)}')
+        raise BadRequest(f'invalid level provided: "{level_name[:32]}"; must be one of {", ".join(LEVELS)}')
     engine.core.host.set_log_level(level, request.get("name", ""))
 
 

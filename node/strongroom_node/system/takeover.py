@@ -49,6 +49,6 @@ PATHS = (
         update=activate_cluster,
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
-        help="End the hold after a takeover, so that the cluster changes external systems. This cannot be undone.",
+        help="End the hold after a takeover, allowing the cluster to modify external systems. This cannot be undone.",
     ),
 )

@@ -59,7 +59,9 @@ async def read_public_key(engine: "SystemEngine", request: Request) -> Response:
     return Response(data=data)
 
 
-_TOKEN: Final[dict[str, Field]] = {"token": Text("The wrapping token; else the request's own.", secret=True)}
+_TOKEN: Final[dict[str, Field]] = {
+    "token": Text("The wrapping token. Default: the request's client token.", secret=True)
+}
 
 PATHS: Final = allow_in_namespaces(
     Path(
@@ -99,5 +101,10 @@ PATHS: Final = allow_in_namespaces(
         takes_wrapping_token=True,
         help="Look up a wrapping token.",
     ),
-    Path("wrapping/pubkey", read=read_public_key, unauthenticated=True, help="The key of wrapping tokens in JWT form."),
+    Path(
+        "wrapping/pubkey",
+        read=read_public_key,
+        unauthenticated=True,
+        help="Read the public key that verifies JWT wrapping tokens.",
+    ),
 )

@@ -15,7 +15,7 @@ async def node():
 async def test_cors_rejects_credentials_with_a_wildcard_origin(node):
     error = await node.expect_error("update", "sys/config/cors", allowed_origins="*", allow_credentials=True)
     assert isinstance(error, BadRequest)
-    assert "every page" in error.messages[0]
+    assert "any website" in error.messages[0]
     await node.request("update", "sys/config/cors", allowed_origins="*")
     await node.request("update", "sys/config/cors", allowed_origins="https://a.example", allow_credentials=True)
     assert (await node.request("read", "sys/config/cors")).data["allow_credentials"] is True

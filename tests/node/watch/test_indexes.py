@@ -239,7 +239,7 @@ async def test_watch_waits_for_at_most_ten_minutes(node):
 
 
 async def test_watch_is_rejected_for_a_token_with_limited_uses(node):
-    with pytest.raises(BadRequest, match="limited uses"):
+    with pytest.raises(BadRequest, match="use-limited token"):
         await watch(node, await node.token("default", num_uses=5), paths={"v1/a": None})
 
 

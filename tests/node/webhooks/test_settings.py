@@ -79,7 +79,7 @@ def test_invalid_or_unencrypted_url_is_rejected(url):
 
 @pytest.mark.parametrize("url", ["https://a.invalid/x\n", "https://a.invalid/x\r\n", "https://a.invalid/ x"])
 def test_error_names_the_whitespace_in_a_url(url):
-    with pytest.raises(BadRequest, match="final newline"):
+    with pytest.raises(BadRequest, match="trailing newline"):
         webhooks.validate_url(url)
 
 

@@ -74,7 +74,7 @@ class AuditFilter:
         """Return the error of an entry, unless it may name a denied secret."""
         may_name_secrets = access.path.removeprefix(access.namespace).rstrip("/") in _KV_TOOL_PATHS
         if access.error and may_name_secrets and not self._is_root:
-            return "the error is withheld, because it may name a secret"
+            return "the error is withheld, because it may contain the path of a secret"
         return access.error
 
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:

@@ -30,7 +30,7 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     """Enable an audit device, provided that this node can open it."""
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
-        raise BadRequest("too many options, or an option is too long")
+        raise BadRequest(f"at most {OPTIONS_MAX} options of up to {OPTION_CHARACTERS_MAX} characters each are allowed")
     device = create_device(
         _parse_device_path(request),
         request.get("type", ""),
@@ -72,7 +72,7 @@ async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Respon
 def _parse_device_path(request: Request) -> str:
     path: str = request.get("path")
     if not path or len(path) > PATH_CHARACTERS_MAX or not path.isprintable():
-        raise BadRequest("invalid path of an audit device")
+        raise BadRequest("invalid audit device path")
     return path + "/"
 
 
@@ -104,7 +104,7 @@ PATHS = (
         "audit/{path+}",
         fields={
             **_PATH,
-            "type": Text("Kind of device: file, http, socket, syslog."),
+            "type": Text("Type of the device: file, http, socket, syslog."),
             "description": Text("Description of the device."),
             "options": KeyValue("Options of the device."),
             "local": Bool("Mark the device as local. DR replication still copies it."),
@@ -116,15 +116,15 @@ PATHS = (
     ),
     Path(
         "audit-hash/{path+}",
-        fields={**_PATH, "input": Text("The text to hash.", secret=True, max_length=BULK_LENGTH_MAX)},
+        fields={**_PATH, "input": Text("The string to hash.", secret=True, max_length=BULK_LENGTH_MAX)},
         update=hash_input,
         where=Where.ANY,
-        help="Hash a text as an audit device does, to find it in its log.",
+        help="Hash a string with an audit device's salt, to search for it in the device's log.",
     ),
     Path("audit-chains", list=list_chains, help="List the audit chains that have an anchor."),
     Path(
         "audit-chains/{chain}",
-        fields={"chain": Text("ID of the chain, as in its records.")},
+        fields={"chain": Text("ID of the chain, as it appears in the audit records.")},
         read=read_chain_anchors,
         help="Read the anchors of a chain, to verify a log.",
     ),

@@ -54,7 +54,7 @@ async def find_entries(engine: "SystemEngine", request: Request) -> Response:
         if node_id == own_id:
             return await _search_locally(core, node_query)
         if node_id not in peers:
-            return SearchResult(error="the node is no longer a member")
+            return SearchResult(error="the node is no longer a cluster member")
         return await _search_peer(peers[node_id], node_query)
 
     node_ids = sorted(positions)
@@ -93,7 +93,7 @@ async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
                 return result
     except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
         pass
-    return SearchResult(error="the node is unreachable, sealed or of an older version")
+    return SearchResult(error="the node is unreachable, sealed or running an older version")
 
 
 async def _merge_results(
@@ -150,7 +150,7 @@ def _decode_cursor(cursor: str) -> _Positions:
     try:
         return msgspec.msgpack.decode(base64.urlsafe_b64decode(cursor), type=_Positions)
     except (ValueError, msgspec.DecodeError):
-        raise BadRequest("after is not a cursor of sys/audit-find") from None
+        raise BadRequest('"after" is not a valid sys/audit-find cursor') from None
 
 
 def _parse_query(engine: "SystemEngine", request: Request) -> SearchQuery:
@@ -219,10 +219,10 @@ PATHS: Final = (
         where=Where.OWN,
         response_fields={
             "device": Text("The device that was searched."),
-            "entries": AnyValue("The requests, newest first: when, by whom, from where, and with what outcome."),
+            "entries": AnyValue("The requests, newest first, with time, caller, remote address and outcome."),
             "hidden": Int("Number of entries in the searched folders that were skipped because of a `deny`."),
             "nodes": AnyValue("For each node: the time that its search reached, and its error if it failed."),
-            "remaining_bytes": Int("The size of the parts of the files that are still to be searched."),
+            "remaining_bytes": Int("Number of bytes of the log files that remain to be searched."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         on_secondary=OnSecondary.LOCAL,

@@ -86,13 +86,13 @@ PATHS = (
         list=list_configs,
         sudo=True,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
-        help="List the schedules of automatic snapshots.",
+        help="List the automatic snapshot schedules.",
     ),
     Path(
         "storage/raft/snapshot-auto/config/{name}",
         fields={
             **_NAME,
-            "interval": Duration("Time between two snapshots."),
+            "interval": Duration("Interval between snapshots."),
             "retain": Int("Number of snapshots to retain; older ones are deleted.", ignores_null=True),
             "path_prefix": Text(
                 "Directory for the files: below snapshots/ in the storage directory, or an allowed directory.",
@@ -101,7 +101,7 @@ PATHS = (
             "file_prefix": Text("Prefix of the file names.", ignores_null=True),
             "storage_type": Text("Type of the snapshot storage: local.", ignores_null=True),
             "local_max_space": ByteSize(
-                "Total size of the schedule's snapshots: bytes, or a size such as 10GB.", ignores_null=True
+                "Maximum total size of the schedule's snapshots: bytes, or a size such as 10GB.", ignores_null=True
             ),
         },
         read=read_config,

@@ -46,6 +46,6 @@ PATHS = (
         sudo=True,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
-        help="The CA that signs the cluster port's certificates. A write rotates it, as a rekey does.",
+        help="Read or rotate the CA that signs the cluster port's certificates. A rekey also rotates it.",
     ),
 )

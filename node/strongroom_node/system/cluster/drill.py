@@ -31,7 +31,7 @@ _MOUNT_FIELDS = {"type": "kv", "description": "temporary mount of a failover dri
 
 def _require_drills(engine: "SystemEngine") -> Drills:
     if engine.core.drills is None:
-        raise BadRequest('a drill needs a cluster with storage "raft", "postgresql" or "mysql"; this server runs alone')
+        raise BadRequest('a drill requires "raft", "postgresql" or "mysql" storage; this server is not clustered')
     return engine.core.drills
 
 
@@ -94,10 +94,12 @@ PATHS = (
     Path(
         "drill",
         fields={
-            "kind": Text("The fault: the active node steps down, or stops responding to the others.", choices=_KINDS),
+            "kind": Text(
+                "Fault to inject: the active node steps down, or stops responding to its peers.", choices=_KINDS
+            ),
             "seconds": Int(
-                f"Length of a silence: {SILENCE_SECONDS_MIN} to {SILENCE_SECONDS_MAX}, {SILENCE_SECONDS_DEFAULT} if"
-                " omitted."
+                f"Seconds for which the active node stops responding: {SILENCE_SECONDS_MIN} to "
+                f"{SILENCE_SECONDS_MAX}. Default: {SILENCE_SECONDS_DEFAULT}."
             ),
         },
         read=read_status,
@@ -106,7 +108,7 @@ PATHS = (
         sudo=True,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.NO_REDIRECT,
-        help="Rehearse a failover.",
+        help="Run a failover drill.",
         description=f"A write enables a temporary KV mount at {MOUNT_PATH} for test load, and causes the fault two "
         "seconds later. A read reports readiness and the latest drill. A delete removes the mount, which otherwise "
         "expires a minute after the drill.",

@@ -131,7 +131,9 @@ PATHS = (
     Path(
         "ha-status",
         fields={
-            "leader_changes": Bool("Add the changes of leader that the active node saw since it started.", query=True)
+            "leader_changes": Bool(
+                "Include the leader changes that the active node has observed since it started.", query=True
+            )
         },
         read=read_ha_status,
         where=Where.ACTIVE,
@@ -171,7 +173,7 @@ PATHS = (
     Path(
         "storage/raft/autopilot/configuration",
         fields={
-            "cleanup_dead_servers": Bool("Remove members that are dead."),
+            "cleanup_dead_servers": Bool("Automatically remove dead servers from the cluster."),
             "dead_server_last_contact_threshold": Duration(
                 "Time without contact after which a member is considered dead."
             ),
@@ -180,7 +182,7 @@ PATHS = (
             "max_trailing_logs": Int(
                 "Maximum number of log entries that a healthy member may lag behind.", ignores_null=True
             ),
-            "min_quorum": Int("Minimum number of voters that the cleanup of dead servers leaves."),
+            "min_quorum": Int("Minimum number of voters that must remain after dead servers are removed."),
             "server_stabilization_time": Duration("How long a new member must be healthy before it becomes a voter."),
         },
         read=read_autopilot_config,
@@ -193,7 +195,7 @@ PATHS = (
         read=read_autopilot_state,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT | OnSecondary.OPERATION_TOKEN,
-        help="Autopilot's view of the members' health.",
+        help="Read the health of the members as tracked by autopilot.",
     ),
     Path(
         "storage/raft/bootstrap/challenge",

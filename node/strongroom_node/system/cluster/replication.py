@@ -194,7 +194,7 @@ def _load_cas(file: str, directory: str) -> str:
         return ""
     try:
         if file and not FilePath(file).is_file():
-            raise BadRequest("ca_file is not a file on the active node; give its absolute path on the server")
+            raise BadRequest("ca_file is not a file on the active node; specify its absolute path on the server")
         paths = [*([FilePath(file)] if file else []), *(sorted(FilePath(directory).iterdir()) if directory else [])]
         blocks: dict[str, None] = {}
         for path in filter(FilePath.is_file, paths):
@@ -202,12 +202,14 @@ def _load_cas(file: str, directory: str) -> str:
                 blocks |= dict.fromkeys(_CERTIFICATE.findall(stream.read(16 * CA_BYTES_MAX).decode("latin-1")))
         pem = "\n".join(blocks)
         if not pem or len(pem) > CA_BYTES_MAX:
-            raise BadRequest("ca_file or ca_path must hold PEM certificates on the active node, at most 48 KiB of them")
+            raise BadRequest(
+                "ca_file or ca_path on the active node must contain PEM certificates, at most 48 KiB in total"
+            )
         create_tls_context(pem)
     except OSError as error:
         raise BadRequest(f"ca_file or ca_path cannot be read on the active node: {error.strerror}") from error
     except ValueError as error:
-        raise BadRequest("ca_file or ca_path holds an invalid certificate") from error
+        raise BadRequest("ca_file or ca_path contains an invalid certificate") from error
     return pem
 
 
@@ -215,15 +217,17 @@ _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-
 
 _CLUSTER_ADDRESS: Final[dict[str, Field]] = {"primary_cluster_addr": Ignored("sites communicate over the API port")}
 _OPERATION_TOKEN: Final[dict[str, Field]] = {
-    OPERATION_TOKEN_FIELD: Text("DR operation token, or a token of the primary, in place of the header.", secret=True)
+    OPERATION_TOKEN_FIELD: Text(
+        "DR operation token, or a token of the primary, as an alternative to the header.", secret=True
+    )
 }
 _CA_FIELDS: Final[dict[str, Field]] = {
     "ca_file": Text("PEM file on the active node with the CAs of the other site's listeners."),
-    "ca_path": Text("Directory on the active node with such files."),
+    "ca_path": Text("Directory of PEM-encoded CA files on the active node."),
 }
 _ACTIVATION_FIELDS: Final[dict[str, Field]] = {
     "token": Text("Activation token from the primary.", required=True, secret=True, max_length=TOKEN_CHARACTERS_MAX),
-    "primary_api_addr": Text("Address of the primary, such as its load balancer, in place of its nodes' api_addr."),
+    "primary_api_addr": Text("Address of the primary, such as its load balancer; overrides its nodes' api_addr."),
     **_CA_FIELDS,
 }
 _ID: Final[dict[str, Field]] = {"id": Text("Name of the secondary.", required=True)}
@@ -268,14 +272,14 @@ PATHS: Final = (
         "replication/dr/lost",
         read=read_lost_writes,
         on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
-        help="List the writes that the last promotion lost.",
+        help="List the writes that were lost in the last promotion.",
     ),
     _declare_action(
         "primary/enable",
         enable_primary,
         "Make this cluster a primary.",
         {
-            "keep_log_bytes": Int("How much of the log to retain for secondaries that lag.", ignores_null=True),
+            "keep_log_bytes": Int("Bytes of the log to retain for lagging secondaries.", ignores_null=True),
             **_CLUSTER_ADDRESS,
         },
     ),
@@ -287,8 +291,8 @@ PATHS: Final = (
         "Issue the activation token of a secondary.",
         {
             **_ID,
-            "ttl": Duration("How long the token can be used.", default=TOKEN_TTL_SECONDS_DEFAULT, ignores_null=True),
-            "secondary_api_addr": Text("Address of the secondary, in place of its nodes' api_addr."),
+            "ttl": Duration("TTL of the activation token.", default=TOKEN_TTL_SECONDS_DEFAULT, ignores_null=True),
+            "secondary_api_addr": Text("Address of the secondary; overrides its nodes' api_addr."),
             "secondary_public_key": Unsupported("the activation token is not encrypted"),
             **_CA_FIELDS,
         },
@@ -306,14 +310,14 @@ PATHS: Final = (
     _declare_action(
         "secondary/update-primary",
         update_primary,
-        "Follow another primary.",
-        {**_ACTIVATION_FIELDS, "force": Bool("Follow a primary with an earlier timeline.", default=False)},
+        "Replicate from a different primary.",
+        {**_ACTIVATION_FIELDS, "force": Bool("Allow a primary that is on an earlier timeline.", default=False)},
     ),
     _declare_action(
         "secondary/promote",
         promote_secondary,
         "Make this secondary the primary.",
-        {"force": Bool("Promote even if that can lose writes.", default=False), **_CLUSTER_ADDRESS},
+        {"force": Bool("Promote even if writes may be lost.", default=False), **_CLUSTER_ADDRESS},
     ),
     _declare_action("secondary/disable", disable_secondary, "Disable replication, and keep the data."),
     _declare_action("secondary/operation-token/delete", delete_operation_token, "Revoke the DR operation token."),
@@ -321,7 +325,7 @@ PATHS: Final = (
         "replication/dr/secondary/config",
         fields={
             "serve_reads": Bool("Serve reads while this site is a secondary.", ignores_null=True),
-            "max_staleness": Duration("The lag above which reads are rejected.", ignores_null=True),
+            "max_staleness": Duration("Maximum replication lag; reads are rejected above it.", ignores_null=True),
             **_OPERATION_TOKEN,
         },
         read=read_config,

@@ -67,7 +67,7 @@ PATHS = (
         streams=True,
         help="Save a snapshot of the cluster, or restore one.",
         description=(
-            "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node serves it. A "
+            "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node can serve it. A "
             "write to the active node, with an archive as the request body, replaces the full state."
         ),
     ),

@@ -40,10 +40,10 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     if position and not _can_resume(feed.log, position):
         raise BadRequest(LOST_MESSAGE)
     if request.auth.namespace and not feed.log.is_recording:  # recording makes every tenant's writes more expensive
-        raise BadRequest("this cluster does not record events: an operator must first write to sys/events/recording")
+        raise BadRequest("event recording is disabled: an operator must first write to sys/events/recording")
     await feed.prepare_subscription()
     if not (position := position or feed.log.get_position()):
-        raise Unavailable("the recording of events was stopped during this request; retry")
+        raise Unavailable("event recording was stopped during this request; retry")
     access = TokenEventAccess(components.descendants, request)
     tenant = components.namespace.tenant
     reserve = partial(components.watchers.reserve_subscription, request.auth.key, tenant)
@@ -55,13 +55,13 @@ def _list_namespace_patterns(request: Request) -> list[str]:
     """Return the request's namespace and its `namespaces`, as patterns of full paths. Raises BadRequest."""
     patterns: list[str] = request.get("namespaces", [])
     if len(request.fields["type"]) + sum(map(len, patterns)) > PATTERN_CHARACTERS_MAX:
-        raise BadRequest(f"the type and the namespaces may have at most {PATTERN_CHARACTERS_MAX} characters together")
+        raise BadRequest(f"the event type and namespaces must not exceed {PATTERN_CHARACTERS_MAX} characters in total")
     return [(request.resolved_namespace.path + pattern.strip("/")).rstrip("/") for pattern in ("", *patterns)]
 
 
 def _can_resume(log: EventLog, position: str) -> bool:
     if not is_event_id(position):
-        raise BadRequest("after must be the id of an event")
+        raise BadRequest('"after" must be an event ID')
     try:
         log.read_after(position, 0)
     except EventsLost:
@@ -83,7 +83,7 @@ async def start_recording(engine: "SystemEngine", _request: Request) -> None:
 async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
     """Stop recording events, which closes all subscriptions."""
     if names := engine.core.webhooks.store.list_ids():  # they would lose events, and start the recording again
-        raise BadRequest(f"these webhooks need the recording, so delete them first: {', '.join(names)}")
+        raise BadRequest(f"cannot stop event recording while webhooks exist; delete them first: {', '.join(names)}")
     await engine.components.node.event_log.stop_recording()
 
 
@@ -117,7 +117,7 @@ PATHS = (
         response_fields={
             "enabled": Bool("Whether events are recorded."),
             "position": Text("ID of the latest event."),
-            "window": Int("Number of latest events that a subscriber can resume from."),
+            "window": Int("Number of recent events retained for subscribers that resume."),
         },
         help="Start or stop recording events. A subscription with a token of the root namespace also starts it.",
     ),

@@ -244,7 +244,7 @@ PATHS = (
         fields={
             "paths": Map(
                 "Paths to watch, each with its index from an earlier response, 0 if it did not exist, or null. "
-                "A path that ends in a slash stands for its listing."
+                "A path that ends in a slash watches its listing."
             ),
             "leases": Map("IDs of the token's own leases, each with its index from an earlier response, or null."),
             "wait": Duration("How long to wait for a change, at most ten minutes.", default=60.0),
@@ -257,11 +257,11 @@ PATHS = (
         response_fields={
             "changed": Map("The current index of each path or lease whose index differs; 0 if it does not exist."),
             "refused": Map("The reason for each rejected path or lease: permission denied, or cannot be watched."),
-            "ended": Text("What to do if the node ended the watch early."),
+            "ended": Text("Why the node ended the watch early, and how to retry."),
         },
         streams=True,
         help="Wait for a change of secrets, listings or leases.",
-        description="Responses hold no values. Each path needs `read`, and each listing `list`, for as long as the "
-        "watch lasts. A `deny` on this path forbids watching.",
+        description="Responses contain no secret values. Each path needs `read`, and each listing `list`, for as "
+        "long as the watch lasts. A `deny` on this path forbids watching.",
     ),
 )

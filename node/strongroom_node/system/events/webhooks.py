@@ -46,7 +46,7 @@ _SHOWN_FIELDS: Final = ("event_types", "namespaces", "filter", "format", "ca_cer
 def validate_url(url: str) -> None:
     """Raise BadRequest, without quoting the URL, unless it is HTTPS, or HTTP to this machine."""
     if not url.isprintable() or " " in url:
-        raise BadRequest("url has a space or a control character, such as the final newline of a file")
+        raise BadRequest("url contains a space or a control character, such as a trailing newline")
     try:
         url_parts = urlsplit(url)
         host = url_parts.hostname or ""
@@ -88,7 +88,7 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
         try:
             await engine.system.run_blocking(create_tls_context, ca_cert)
         except ValueError:
-            raise BadRequest("ca_cert must be certificates in PEM") from None
+            raise BadRequest("ca_cert must contain PEM-encoded certificates") from None
     _update_webhook(CONFIGS.get(service.store.view, name), request)  # a rejected request must not start the recording
     await log.start_recording()  # also rejects a cluster with older nodes, which would not record or send
     with service.store.view.transaction() as tx:
@@ -135,7 +135,7 @@ async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | 
         if before is None:
             raise NotFound(f"there is no webhook named {name}")
         if key == before.key:  # a repeated request would end the overlap of the actual previous secret
-            raise BadRequest("this is the current secret already")
+            raise BadRequest("the new secret must differ from the current secret")
         previous_key, expires = (before.key, engine.components.now() + overlap) if overlap > 0 else (b"", 0.0)
         CONFIGS.put(tx, name, before, replace(before, key=key, previous_key=previous_key, previous_key_expires=expires))
     await tx.commit()
@@ -182,15 +182,15 @@ _SETTINGS: Final[dict[str, Field]] = {
     "event_types": StringList("Event types to send; * matches any characters.", max_items=PATTERNS_MAX),
     "namespaces": StringList("Namespaces to include besides root; * matches any characters.", max_items=PATTERNS_MAX),
     "filter": Text("A filter expression, as for a subscription."),
-    "format": Text("Body: `standard`, or `text` for a chat system.", default="standard", choices=FORMATS),
-    "ca_cert": Text("CA certificates in PEM that replace the system's for this receiver."),
+    "format": Text("Payload format: `standard`, or `text` for a chat system.", default="standard", choices=FORMATS),
+    "ca_cert": Text("PEM-encoded CA certificates that verify the receiver, instead of the system trust store."),
 }
 _STATUS: Final[dict[str, Field]] = {
-    "state": Text("ok, failing, or held until the activation after a takeover."),
+    "state": Text("ok, failing, or held (the cluster is not yet activated after a takeover)."),
     "queued": Int("Events that await delivery."),
     "delivered": Int("Events that the receiver has accepted."),
     "dropped": Int("Events that did not fit into the queue, or that the receiver rejected."),
-    "gaps": Int("How often an unknown number of events could not be read."),
+    "gaps": Int("Number of times that events may have been missed, because they were no longer in the event log."),
     "consecutive_failures": Int("Failed attempts to send the oldest event."),
     "last_error": Text("Reason of the latest failure."),
     "oldest_queued_time": Text("Time of the oldest event in the queue."),
@@ -204,7 +204,7 @@ PATHS: Final = (
         "events/webhooks/{name}",
         fields={
             **_NAME,
-            "url": Text("The receiver's URL. It cannot be read again.", secret=True, max_length=URL_CHARACTERS_MAX),
+            "url": Text("The receiver's URL. Reads do not return it.", secret=True, max_length=URL_CHARACTERS_MAX),
             **_SECRET,
             **_SETTINGS,
         },
@@ -220,7 +220,9 @@ PATHS: Final = (
         fields={
             **_NAME,
             **_SECRET,
-            "overlap": Duration("How long the previous secret also signs.", default=OVERLAP_SECONDS_DEFAULT),
+            "overlap": Duration(
+                "How long deliveries are also signed with the previous secret.", default=OVERLAP_SECONDS_DEFAULT
+            ),
         },
         update=rotate_secret,
         sudo=True,

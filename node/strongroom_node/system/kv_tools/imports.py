@@ -152,7 +152,7 @@ async def import_group(engine: "SystemEngine", request: Request) -> None:
 
 
 _IDENTITY_FIELDS: Final[dict[str, Field]] = {
-    "id": Text("ID on the other server."),
+    "id": Text("ID on the source server."),
     "name": Text("Name."),
     "metadata": KeyValue("Metadata."),
     "policies": StringList("Policies."),
@@ -168,11 +168,11 @@ PATHS: Final = (
         response_fields={
             "auth_types": StringList("Types of the auth methods that can be enabled."),
             "secret_types": StringList("Types of the secrets engines that can be enabled."),
-            "default_policy": Text("The default policy as it is before anyone edits it."),
-            "enforced_policy_keys": StringList("The conditions of policy rules that every node enforces."),
+            "default_policy": Text("The unmodified text of the built-in default policy."),
+            "enforced_policy_keys": StringList("The policy rule conditions that all nodes support."),
             "fingerprint_key": Text("HMAC key for the fingerprints in an import's state file.", secret=True),
         },
-        help="Read what an import needs to know about this server.",
+        help="Read the features that this server supports for an import.",
     ),
     Path(
         "import/fields/{path+}",
@@ -215,12 +215,12 @@ PATHS: Final = (
         fields={
             **ENABLE_FIELDS,
             "path": MountPath("Path of the mount below auth/."),
-            "accessor": Text("Accessor on the other server."),
+            "accessor": Text("Accessor on the source server."),
         },
         update=import_auth_method,
         sudo=True,
         in_namespaces=True,
-        help="Enable an auth method with its accessor from another server.",
+        help="Enable an auth method, preserving its accessor from the source server.",
     ),
     Path(
         "import/entity/{id}",

@@ -66,7 +66,7 @@ class KVLocation:
         hints = [] if self.is_folder else ["the path of a folder ends with a slash"]
         prefix, slash, name = self.name.partition("/")
         if slash and prefix in VERSIONED_PREFIXES:
-            hints.append(f'write the path without "{prefix}/": {self.engine.mount.path}{name}')
+            hints.append(f'specify the path without "{prefix}/": {self.engine.mount.path}{name}')
         return "; ".join([f"there is no secret at {self.path}", *hints])
 
     def require_storable(self, name: str) -> None:
@@ -96,7 +96,7 @@ class KVCaller:
         if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):
             return f'the token lacks "{operation}" on {path}'
         if decision.is_conditional:
-            return f'the token\'s "{operation}" on {path} needs approval or MFA, which this tool cannot obtain'
+            return f'the token\'s "{operation}" on {path} requires approval or MFA, which this tool cannot obtain'
         permission = self.acl.find_permission(operation, path)
         is_constrained = permission is not None and permission.is_constrained(operation)
         if (is_constrained and operation is not Operation.LIST) or not decision.allowed:

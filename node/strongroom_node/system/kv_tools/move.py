@@ -146,7 +146,9 @@ class _Move:
         self.target.require_storable(target_name)
         if self.mover.is_same_mount and self.source.contains(target_name):
             mount = self.source.engine.mount.path
-            raise BadRequest(f"the target of {mount}{name}, {mount}{target_name}, is within {self.source.path}")
+            raise BadRequest(
+                f"the target {mount}{target_name} of {mount}{name} is inside the source {self.source.path}"
+            )
         existing = target.get(METADATA + target_name)
         if existing is None:
             return _CheckedSecret(name, target_name, packed, secret)
@@ -181,7 +183,7 @@ class _Move:
             self.mover.transfer(source, target, item.name, item.target_name, item.secret)
 
     def _build_conflict_error(self) -> BadRequest:
-        return BadRequest(f"secrets at {self.source.path} were added or removed during the request; repeat it")
+        return BadRequest(f"secrets at {self.source.path} were added or removed during the request; retry")
 
 
 def _resolve_target(source: KVLocation, target: KVLocation) -> KVLocation:
@@ -198,7 +200,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     source = await resolve_location(components, caller, "from")
     target = _resolve_target(source, await resolve_location(components, caller, "to"))
     if source.path == target.path:
-        raise BadRequest(f"from and to are both {source.path}")
+        raise BadRequest(f'"from" and "to" must differ, but both are {source.path}')
     move = _Move(caller, source, target)
     move.authorizer.require_locations()
     key = components.tokens.derive_key(KEY_PURPOSE)
@@ -234,7 +236,7 @@ PATHS: Final = (
     Path(
         "move",
         fields={
-            "from": Text("A secret, or a folder with a slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
+            "from": Text("A secret, or a folder with a trailing slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
             "to": Text("The new path, in any KV v2 mount.", max_length=PATH_CHARACTERS_MAX),
             "copy": Bool("Keep the source.", default=False),
             "batched": Bool("Transfer one batch per request, for a folder of any size.", default=False),
@@ -248,9 +250,11 @@ PATHS: Final = (
             "from": Text("The source."),
             "to": Text("The target."),
             "secrets": Int("Number of secrets that this request transferred, or that a dry run found."),
-            "versions": Int("Number of their versions."),
-            "already_copied": Int("Number of secrets that an earlier batched copy has left at the target."),
-            "policies": AnyValue("Of a dry run: the policies whose `read` changes, with name, gains and losses."),
+            "versions": Int("Total number of versions of those secrets."),
+            "already_copied": Int("Number of secrets that an earlier batched copy already wrote to the target."),
+            "policies": AnyValue(
+                "For a dry run: the policies whose `read` access changes, with name, gains and losses."
+            ),
             "next": Text("The cursor for `after`; empty when everything is transferred."),
         },
         help="Move or copy KV v2 secrets with all their versions.",

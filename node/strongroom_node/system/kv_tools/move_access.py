@@ -46,7 +46,7 @@ class MoveAuthorizer:
         """Check that the caller may see a secret of the source. The error does not name a secret of a folder."""
         if not self.is_visible(name):
             subject = f"every secret below {self._source.path}" if self._source.is_folder else self._source.path
-            raise self._caller.deny(f"the token may not list or read {subject}")
+            raise self._caller.deny(f"the token lacks permission to list or read {subject}")
 
     def require(self, name: str, target_name: str, traits: SecretTraits) -> None:
         """Check one visible secret.

@@ -199,7 +199,7 @@ PATHS: Final = (
         "search",
         fields={
             "text": Text(
-                "Words that the secret's path must all contain, in any case. * matches any text.",
+                "Words that the secret's path must all contain, case-insensitively. * matches any text.",
                 max_length=TEXT_CHARACTERS_MAX,
             ),
             "path": Text("Search only this mount or folder, such as secret/team/.", max_length=1024),

@@ -43,6 +43,6 @@ def decrypt_cursor(key: bytes, query: bytes, cursor: str) -> Position:
     try:
         plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [query])
     except (InvalidTag, binascii.Error, ValueError):
-        raise BadRequest("after is not a cursor of this query with this token; start again without it") from None
+        raise BadRequest('"after" is not a valid cursor for this query and token; restart without it') from None
     mount, *counts = plaintext[_NAME_BYTES:].decode().split("\0")
     return Position(mount, plaintext[:_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))

@@ -37,7 +37,9 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
         raise BadRequest(f"{len(selected)} mounts were disabled at {path}; select one by its accessor: {choices}")
     if not selected:
         reason = (
-            "" if entries or engine.components.config.undo_window else "; undo_window is not set, so disabling is final"
+            ""
+            if entries or engine.components.config.undo_window
+            else "; undo_window is not set, so disabled mounts are deleted permanently"
         )
         raise NotFound(f"the trash has no {'such ' if accessor else ''}mount from {path}{reason}")
     return selected[0]
@@ -79,7 +81,7 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
     if target != entry.mount.path:  # the new path decides which policies apply to the data
         decision = caller.acl.check(Operation.UPDATE, "sys/remount", {"from": entry.mount.path, "to": target})
         if not (decision.allowed and decision.sudo):
-            raise caller.deny('a restore at another path needs "update" and "sudo" on sys/remount')
+            raise caller.deny('restoring to a different path requires "update" and "sudo" on sys/remount')
     components.mounts.check_free(target)
     if not request.get("dry_run"):
         await restore_tasks(components, entry.mount)
@@ -116,15 +118,15 @@ PATHS: Final = (
         fields={
             "path": MountPath("Path at which the mount was disabled."),
             "accessor": Text("Selects one of several mounts that had this path.", query=True),
-            "to": Text("Path to restore it at. Default: its former path."),
+            "to": Text("Path to restore the mount to. Default: its original path."),
             "dry_run": Bool("Check the restore, and change nothing.", default=False),
         },
         update=restore_mount,
         delete=erase_mount,
         sudo=True,
         in_namespaces=True,
-        help="Restore a disabled secrets engine, or erase it now.",
-        description="A restore also needs `update` on the target's path below sys/mounts, and at another path the "
-        "right to remount. Leases stay revoked.",
+        help="Restore a disabled secrets engine, or delete it permanently.",
+        description="A restore also needs `update` on the target's path below sys/mounts, and permission to "
+        "remount if the path differs. Leases stay revoked.",
     ),
 )

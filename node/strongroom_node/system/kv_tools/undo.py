@@ -63,16 +63,16 @@ _READ_ACCESS: Final = (Operation.READ, "data")
 _METADATA_ACCESS: Final = (Operation.UPDATE, "metadata")
 _RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _STEP_ACCESSES[VersionAction.UNDELETE])
 _PROBLEM_TEXTS: Final = {
-    UndoProblem.DESTROYED: "the version of that time was destroyed; a snapshot may have it",
-    UndoProblem.TRIMMED: "the version of that time was trimmed by max_versions; a snapshot may have it",
+    UndoProblem.DESTROYED: "the version at that time was destroyed; a snapshot may contain it",
+    UndoProblem.TRIMMED: "the version at that time was trimmed by max_versions; a snapshot may contain it",
     UndoProblem.HISTORY_INCOMPLETE: (
-        "it was undeleted too often since then to determine its state; a snapshot may have it"
+        "its deletion history does not reach back to that time; a snapshot may contain it"
     ),
-    UndoProblem.OUT_OF_ORDER: "the clock has stepped back since then, so its state is unknown; use `kv rollback`",
-    UndoProblem.PATH_REUSED: "it was removed, and another secret has its path; move that one elsewhere first",
+    UndoProblem.OUT_OF_ORDER: "the clock has since moved backwards, so its past state is unknown; use `kv rollback`",
+    UndoProblem.PATH_REUSED: "it was removed, and another secret now exists at its path; move that secret first",
     UndoProblem.TOO_LARGE: f"restoring it would write more than {CHANGE_BYTES_MAX >> 20} MiB",
 }
-_NO_TRASH_WARNING: Final = "secrets whose metadata was deleted can only come from a snapshot"
+_NO_TRASH_WARNING: Final = "secrets whose metadata was deleted can only be restored from a snapshot"
 
 
 class _Continuation(NamedTuple):
@@ -117,7 +117,7 @@ class FolderUndo:
         if not (cursor := request.get("after", "")):
             return None
         if not request.get("partial") or request.get("dry_run"):
-            raise BadRequest("after needs partial, and cannot be combined with dry_run")
+            raise BadRequest('"after" requires "partial", and cannot be combined with "dry_run"')
         position = decrypt_cursor(self._key, self._binding, cursor)
         return _Continuation(position.name, *position.counts)
 
@@ -134,7 +134,7 @@ class FolderUndo:
         return cursor
 
     async def run(self) -> Response:
-        """Plan the undo, and carry it out unless this is a dry run."""
+        """Plan the undo, and apply it unless this is a dry run."""
         request, location = self._caller.request, self._location
         await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
@@ -188,7 +188,7 @@ class FolderUndo:
             return
         if location.is_folder and self._filter.check(name) is Visibility.HIDDEN:
             if not is_removed:
-                self._folder_problems.add("the token may not list or read every secret below it")
+                self._folder_problems.add("the token lacks permission to list or read every secret below it")
             return
         self._secret_count += 1
         if (reason := self._find_history_denial(name)) is not None:
@@ -298,7 +298,7 @@ class FolderUndo:
             return planned
         undo = self._undoer.plan(tx, planned.name)
         if undo.plan != planned.plan or self._list_accesses(undo) != self._list_accesses(planned):
-            raise BadRequest(f"{self._location.engine.mount.path}{undo.name} changed during the request; repeat it")
+            raise BadRequest(f"{self._location.engine.mount.path}{undo.name} changed during the request; retry")
         return undo
 
     def _describe_change(self, undo: SecretUndo) -> dict[str, Any]:
@@ -333,10 +333,10 @@ def parse_time(text: str, now: int) -> int:
     except ValueError:
         parsed = None
     if parsed is None or parsed.tzinfo is None:
-        raise BadRequest("to must be an RFC 3339 time, such as 2030-01-02T15:04:05Z")
+        raise BadRequest('"to" must be an RFC 3339 time, such as 2030-01-02T15:04:05Z')
     time = micros(parsed.timestamp())
     if not 0 <= time <= now:
-        raise BadRequest(f"to must be in the past; the server's time is {format_micros(now)}")
+        raise BadRequest(f'"to" must be in the past; the server time is {format_micros(now)}')
     return time
 
 
@@ -350,20 +350,22 @@ async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
 
 
 FIELDS: Final[dict[str, Field]] = {
-    "path": Text("A secret, or a folder with a slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
-    "to": Text("The time to return to, in RFC 3339.", max_length=64),
-    "partial": Bool("Change what can be changed, even if other secrets have problems.", default=False),
+    "path": Text("A secret, or a folder with a trailing slash: secret/team/.", max_length=PATH_CHARACTERS_MAX),
+    "to": Text("The point in time to restore, in RFC 3339 format.", max_length=64),
+    "partial": Bool("Apply the changes that are possible, even if other secrets cannot be restored.", default=False),
     "after": Text("With partial: the `next` cursor of the previous response.", max_length=CURSOR_CHARACTERS_MAX),
     "dry_run": Bool("Return the plan, and change nothing.", default=False),
 }
 RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "path": Text("The secret or folder."),
-    "to": Text("The time that it returns to."),
+    "to": Text("The point in time that is restored."),
     "changes": AnyValue("Secrets, with path, restored_from, action, version, new_version, from_snapshot."),
     "remaining": Int("Number of changes that did not fit into this request. Repeat it with `partial`."),
-    "next": Text("The cursor for `after`, with which a repeated request plans only its own part."),
-    "problems": AnyValue(f"The first {PROBLEMS_LISTED_MAX} secrets that cannot return, with path, reason, message."),
-    "problem_count": Int("Number of all problems."),
+    "next": Text("The cursor for `after`, so that the next request resumes where this one stopped."),
+    "problems": AnyValue(
+        f"The first {PROBLEMS_LISTED_MAX} secrets that cannot be restored, with path, reason, message."
+    ),
+    "problem_count": Int("Total number of problems."),
 }
 UNRECORDED: Final = frozenset({"changes", "problems"})
 """Each change has its own audit entries, and hashing thousands of them again would stall the node."""
@@ -377,7 +379,7 @@ PATHS: Final = (
         body_bytes_max=64 << 10,
         response_fields=RESPONSE_FIELDS,
         unrecorded=UNRECORDED,
-        help="Return KV v2 secrets to their state at an earlier time.",
+        help="Restore KV v2 secrets to their state at an earlier time.",
         description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",
     ),
 )

@@ -44,7 +44,7 @@ class _ArchiveCollector:
         self._byte_count += len(part.key) + len(part.value) + _RECORD_OVERHEAD_BYTES
         if self._byte_count > EXPORT_BYTES_MAX:
             limit = f"{EXPORT_BYTES_MAX >> 20} MiB"
-            raise BadRequest(f"{self._location.path} has more than {limit} in the snapshot; undo its subfolders")
+            raise BadRequest(f"{self._location.path} exceeds {limit} in the snapshot; undo its subfolders separately")
         self._archive.records[part.key] = part.value
         if part.key.startswith(METADATA):
             self._archive.names.append(part.key.removeprefix(METADATA))
@@ -91,7 +91,7 @@ PATHS: Final = (
         unrecorded=UNRECORDED,
         upload=True,
         streams=True,
-        help="Return KV v2 secrets to their state in a snapshot.",
+        help="Restore KV v2 secrets to their state in a snapshot.",
         description="The request body is the snapshot, and the fields of `sys/undo` are query parameters. With `to`, "
         "the snapshot supplies only what the history lacks. It needs sudo, because it can bring back destroyed values.",
     ),

@@ -40,13 +40,13 @@ ENABLE_FIELDS: dict[str, Field] = {
     "local": Bool("Mark the mount as local. DR replication still copies it.", default=False),
     "seal_wrap": Bool("Enable seal wrapping of critical values.", default=False),
     "external_entropy_access": Bool("Use the seal as an entropy source.", default=False),
-    "plugin_name": Text("Name of the plugin; the older form of type."),
+    "plugin_name": Text("Name of the plugin; a deprecated alias of type."),
     "plugin_version": Text("Version of the plugin."),
 }
 
 TUNE_FIELDS: dict[str, Field] = {
-    "default_lease_ttl": Text("Default lease TTL; `system` for the server's."),
-    "max_lease_ttl": Text("Maximum lease TTL; `system` for the server's."),
+    "default_lease_ttl": Text("Default lease TTL; `system` for the server's setting."),
+    "max_lease_ttl": Text("Maximum lease TTL; `system` for the server's setting."),
     "description": Text("Description of the mount."),
     "audit_non_hmac_request_keys": StringList("Request keys that audit devices log without an HMAC."),
     "audit_non_hmac_response_keys": StringList("Response keys that audit devices log without an HMAC."),
@@ -56,10 +56,12 @@ TUNE_FIELDS: dict[str, Field] = {
     "allowed_response_headers": StringList("Response headers that the engine may set."),
     "token_type": Text("Type of the tokens that an auth method issues."),
     "plugin_version": Text("Version of the plugin."),
-    "user_lockout_config": Map("When users are locked out after failed logins."),
+    "user_lockout_config": Map("Settings for locking out users after failed logins."),
     "trim_request_trailing_slashes": Bool("Remove a trailing slash from the path of a POST, PUT or PATCH request."),
     "allowed_managed_keys": Ignored("Managed keys are not supported; engines store their own keys."),
-    "delegated_auth_accessors": Ignored("No engine delegates logins; clients log in at the auth method."),
+    "delegated_auth_accessors": Ignored(
+        "Delegated authentication is not supported; clients log in at the auth method."
+    ),
     "override_pinned_version": Ignored("A pin applies to every mount of its plugin; delete the pin instead."),
     "identity_token_key": Ignored("Plugin identity tokens are not supported; configure the engine with credentials."),
     "force_no_cache": Ignored("It can be set only when the mount is enabled."),  # the CLI always sends false
@@ -67,7 +69,7 @@ TUNE_FIELDS: dict[str, Field] = {
 
 _CONFIG_FIELDS: dict[str, Field] = {
     **TUNE_FIELDS,
-    "force_no_cache": Bool("Stored and returned. Every cache is checked against the store, so it changes nothing."),
+    "force_no_cache": Bool("Stored, but has no effect: cached entries are always validated against the store."),
     "plugin_name": ENABLE_FIELDS["plugin_name"],
 }
 """The keys of `config` in an enable request."""

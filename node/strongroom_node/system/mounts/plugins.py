@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 _SHA256: Final = re.compile(r"[0-9a-f]{64}")
 _BUILTIN: Final = {"builtin": True, "deprecation_status": "supported", "version": RUNNING_VERSION}
-_NO_CONTAINERS: Final = "plugins do not run in containers; put the binary into plugin_directory"
+_NO_CONTAINERS: Final = "plugins do not run in containers; place the binary in plugin_directory"
 
 
 class _Words(StringList):
@@ -106,7 +106,7 @@ def _parse_binary(request: Request) -> PluginBinary:
     """Return the binary that a registration describes. Raises BadRequest."""
     kind = parse_plugin_type(request)
     if not is_valid_name(request.get("name")):
-        raise BadRequest("a plugin's name has at most 128 letters, digits and the characters _ . @ + -")
+        raise BadRequest("a plugin name must consist of at most 128 letters, digits and the characters _ . @ + -")
     version = normalize_version(request.get("version", ""))
     if is_builtin_version(version):
         raise BadRequest(f"version \"{version}\" is not allowed because 'builtin' is a reserved metadata identifier")
@@ -138,7 +138,7 @@ async def _apply_reported_version(catalog: ExternalCatalog, binary: PluginBinary
     try:
         reported_version = normalize_version(await catalog.inspect(binary))
     except BadRequest as error:
-        return binary, f"the plugin is registered, but does not run: {'; '.join(error.messages)}"
+        return binary, f"the plugin is registered, but failed to start: {'; '.join(error.messages)}"
     if reported_version and binary.version and reported_version != binary.version:
         raise BadRequest(
             f"plugin version mismatch: {binary.name} reported version ({reported_version}) did not match "
@@ -204,7 +204,7 @@ async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
         await catalog.update(kind, request.get("name"), remove_version)
 
 
-PLUGIN_FIELDS: Final[dict[str, Field]] = {"type": Text("Kind of plugin."), "name": Text("Name of the plugin.")}
+PLUGIN_FIELDS: Final[dict[str, Field]] = {"type": Text("Type of the plugin."), "name": Text("Name of the plugin.")}
 
 PATHS = (
     Path("plugins/catalog", read=read_catalog, in_namespaces=True, help="List the plugins in the catalog."),
@@ -214,7 +214,7 @@ PATHS = (
         list=list_plugins,
         in_namespaces=True,
         sudo=True,
-        help="List the plugins of a kind.",
+        help="List the plugins of a type.",
     ),
     Path(
         "plugins/catalog/{type}/{name}",
@@ -222,16 +222,16 @@ PATHS = (
             **PLUGIN_FIELDS,
             "command": Text("Name of the binary in plugin_directory."),
             "sha256": Text("SHA-256 of the binary, in hexadecimal."),
-            "sha_256": Text("The older name of sha256."),
+            "sha_256": Text("Deprecated alias of sha256."),
             "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),
             "args": _Words("Arguments of the command."),
             "env": _Words("Environment variables of the plugin, as KEY=value.", secret=True),
             "allowed_namespaces": StringList(
-                "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Kept if omitted."
+                "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Unchanged if omitted."
             ),
             "oci_image": Unsupported(_NO_CONTAINERS),
             "runtime": Unsupported(_NO_CONTAINERS),
-            "download": Unsupported("plugins are not downloaded; put the binary into plugin_directory"),
+            "download": Unsupported("plugins are not downloaded; place the binary in plugin_directory"),
         },
         read=read_plugin,
         in_namespaces=True,

@@ -20,7 +20,7 @@ _STATUS_CODES: Final = {
         ("activecode", "is active", 200),
         ("standbycode", "is a standby", 429),
         ("sealedcode", "is sealed", 503),
-        ("uninitcode", "is not initialised", 501),
+        ("uninitcode", "is not initialized", 501),
         ("removedcode", "was removed from its cluster", 530),
     )
 }
@@ -31,7 +31,7 @@ PATHS: Final = (
         "health",
         fields={
             "standbyok": Bool("Return the active node's status code on a standby too.", query=True),
-            "perfstandbyok": Bool("Has the effect of `standbyok`.", query=True),
+            "perfstandbyok": Bool("Equivalent to `standbyok`.", query=True),
             **_STATUS_CODES,
         },
         read=_reject_request,
@@ -45,11 +45,11 @@ PATHS: Final = (
         fields={
             "secret_shares": Int("Number of shares to split the unseal key into.", required=True),
             "secret_threshold": Int("Number of shares required to unseal.", required=True),
-            "pgp_keys": StringList("PGP keys, one for each share, that the shares are encrypted for."),
+            "pgp_keys": StringList("PGP keys to encrypt the shares with, one for each share."),
             "recovery_shares": Int("Number of shares to split the recovery key into."),
             "recovery_threshold": Int("Number of shares required to reconstruct the recovery key."),
             "recovery_pgp_keys": StringList("PGP keys, one for each recovery share."),
-            "root_token_pgp_key": Text("PGP key that the first root token is encrypted for."),
+            "root_token_pgp_key": Text("PGP key to encrypt the initial root token with."),
         },
         read=_reject_request,
         update=_reject_request,

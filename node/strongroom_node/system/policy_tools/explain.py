@@ -196,7 +196,7 @@ def _look_up_token(components: Components, request: Request) -> TokenEntry | Non
     has_token, has_accessor = request.has("token"), request.has("accessor")
     is_hypothetical = request.has("policies") or request.has("entity_id")
     if has_token + has_accessor + is_hypothetical > 1:
-        raise BadRequest("give only one of token, accessor, and policies or entity_id")
+        raise BadRequest("token, accessor and policies/entity_id are mutually exclusive")
     if has_token:
         return components.tokens.lookup(request.get("token", ""))
     if has_accessor:
@@ -248,7 +248,7 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
     for requested_name, text in request.get("proposed_policies", {}).items():
         name = requested_name.lower()
         if not isinstance(text, str) or not name or name in IMMUTABLE:
-            raise BadRequest("proposed_policies must map the names of writable policies to their texts")
+            raise BadRequest("proposed_policies must map the names of writable policies to policy documents")
         path = f"sys/policies/acl/{name}"
         query = Query(_WRITE_OPERATIONS, path, {"policy": text}, spelling=components.router.find_spelling(path))
         if not is_allowed(caller_acl, query, Operation.UPDATE):
@@ -370,7 +370,7 @@ PATHS: Final = (
                 "Client address to check against the token's bound CIDRs. Needs sudo.", ignores_null=True
             ),
             "proposed_policies": Map(
-                "Policy texts by name, which replace or join the token's policies for this request only.",
+                "Policy texts by name, which replace or add to the token's policies for this request only.",
                 max_items=PROPOSED_POLICIES_MAX,
                 ignores_null=True,
                 max_length=BULK_LENGTH_MAX,
@@ -382,7 +382,7 @@ PATHS: Final = (
         in_namespaces=True,
         body_bytes_max=BODY_BYTES_MAX,
         response_fields={
-            "path": Text("The path as policies see it."),
+            "path": Text("The path that policies are matched against."),
             "operation": Text("The operation that was explained."),
             "allowed": Bool("Whether the request is allowed without approval or MFA."),
             "reason": Text("Why it is allowed or denied.", choices=tuple(reason.value for reason in Reason)),
@@ -390,7 +390,7 @@ PATHS: Final = (
             "policies": StringList("The policies that were evaluated."),
             "operations": Map("The decision by operation; for a write, both create and update."),
             "capabilities": StringList("The capabilities of the deciding rules."),
-            "missing_capabilities": StringList("The capabilities that the request needs in addition."),
+            "missing_capabilities": StringList("The capabilities that the request needs and the token lacks."),
             "rules": AnyValue("The deciding rules, each with policy, line, path, resolved_path and capabilities."),
             "overridden_rules": AnyValue("The other rules that match the path."),
             "skipped_rules": AnyValue("Rules that have expired, or whose template has no usable value."),

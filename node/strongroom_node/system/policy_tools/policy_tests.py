@@ -24,7 +24,7 @@ async def run_tests(engine: "SystemEngine", request: Request) -> Response:
     """Run the tests among the files. No stored policy is read."""
     files = request.get("files", {})
     if not all(isinstance(text, str) for text in files.values()):
-        raise BadRequest("files must map file names to their texts")
+        raise BadRequest("files must map file names to their contents")
     try:
         return Response(data=await engine.system.run_long(_run_within_budget, files, engine.components.now()))
     except TestsInvalid as error:
@@ -47,7 +47,11 @@ def _run_within_budget(files: dict[str, str], now: float) -> dict[str, Any]:
 PATHS: Final = (
     Path(
         "policies/test",
-        fields={"files": Map("Texts of policies and tests, by file name.", required=True, max_length=BULK_LENGTH_MAX)},
+        fields={
+            "files": Map(
+                "Contents of the policy and test files, by file name.", required=True, max_length=BULK_LENGTH_MAX
+            )
+        },
         update=run_tests,
         where=Where.ANY,
         in_namespaces=True,

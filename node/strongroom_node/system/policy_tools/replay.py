@@ -223,12 +223,12 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
     proposed = parse_proposed_policies(engine.components, request, query.acl)
     if not proposed:
-        raise BadRequest("proposed_policies must have at least one policy")
+        raise BadRequest("proposed_policies must contain at least one policy")
     after = await parse_policies(engine, list(proposed.values()))
     before = await parse_policies(engine, engine.components.policies.load_policies(tuple(proposed)))
     has_explicit_requests = request.has("requests")
     if has_explicit_requests and request.has("since"):
-        raise BadRequest("give either requests or since")
+        raise BadRequest('"requests" and "since" are mutually exclusive')
     if has_explicit_requests:
         counters = _parse_supplied_requests(engine, request.get("requests"))
     else:

@@ -54,7 +54,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
     if lacks_kv_prefix(target):
         usage.warnings.append('The mount is KV version 2: its API paths have "data/" or "metadata/" after the mount.')
     if target.declaration is not None and not target.declaration.needs_policy:
-        usage.warnings.append("This path needs no policy.")
+        usage.warnings.append("This path is not subject to ACL policies.")
     policies = await _load_matching_policies(engine, query)
     access_by_policy = {
         name: access for name, policy in policies.items() if (access := _decide_access_now(engine, [policy], query))
@@ -204,14 +204,14 @@ PATHS: Final = (
         body_bytes_max=64 << 10,
         response_fields={
             **PERIOD_RESPONSE_FIELDS,
-            "path": Text("The path as policies see it."),
+            "path": Text("The path that policies are matched against."),
             "policies": AnyValue("The policies that allow the request, with name, access, line and path."),
             "holders": AnyValue("Their holders, with kind, path, policies, access, requests and last_time."),
             "callers": AnyValue("The callers that sent the request, with requests and last_time."),
             "has_usage": Bool("Whether requests are shown."),
             "totals": Map("The numbers of holders, hidden holders and callers, including those beyond the limit."),
         },
-        help="Show who may send a request, and who did.",
+        help="Show who is allowed to send a request, and who has sent it.",
         description="Root tokens may send any request, and appear only as callers.",
     ),
     Path(

@@ -134,7 +134,7 @@ def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
         # A secondary has a DR operation token instead.
         description, on_secondary = "root token generation", OnSecondary.NO_REDIRECT
     else:
-        description, on_secondary = "replacing the key shares", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS
+        description, on_secondary = "a rekey", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS
     return (
         _declare_path(
             endpoint, endpoint.removeprefix("sys/"), f"A step of {description}.", on_secondary, is_unauthenticated=True
@@ -142,7 +142,7 @@ def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
         _declare_path(
             endpoint,
             _AUTHENTICATED_PATHS[endpoint],
-            f"A step of {description}, for holders of a token.",
+            f"A step of {description}, for authenticated callers.",
             (on_secondary & ~OnSecondary.REKEY_ACCESS) | OnSecondary.NO_REDIRECT,
             is_unauthenticated=False,
         ),

@@ -93,8 +93,8 @@ async def step_down(engine: "SystemEngine", _request: Request) -> None:
 
 _ROTATION = {
     "enabled": Bool("Rotate automatically.", ignores_null=True),
-    "max_operations": Int("Encryptions under one key before it rotates."),
-    "interval": Duration("Longest time one key is used; 0 for no limit."),
+    "max_operations": Int("Number of encryption operations after which the key is rotated."),
+    "interval": Duration("Maximum age of a key before it is rotated; 0 for no limit."),
 }
 
 _LOCAL_ONLY = OnSecondary.LOCAL | OnSecondary.NO_REDIRECT

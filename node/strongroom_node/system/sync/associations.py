@@ -115,7 +115,7 @@ async def _resolve_readable_secret(components: Components, request: Request) -> 
     mount_path, path = _parse_secret(request)
     caller = await load_caller(components, request)
     if not caller.is_allowed(Operation.READ, f"{mount_path}data/{path}"):
-        raise caller.deny(f"the token may not read the secret {path} in the mount {mount_path}")
+        raise caller.deny(f"the token lacks permission to read the secret {path} in the mount {mount_path}")
     mount = components.mounts.get(mount_path)
     engine = components.router.get_route(mount).engine if mount is not None and is_kv_mount(mount) else None
     if not isinstance(engine, KVEngine) or not is_versioned_mount(engine.mount):
@@ -131,7 +131,7 @@ async def _resolve_readable_secret(components: Components, request: Request) -> 
 
 def _require_capacity(store: SyncStore, key: str) -> None:
     if store.view.count(f"associations/{key}") >= ASSOCIATIONS_MAX:
-        raise BadRequest(f"a destination has at most {ASSOCIATIONS_MAX} associations")
+        raise BadRequest(f"a destination can have at most {ASSOCIATIONS_MAX} associations")
     capacity = store.get_config().queue_capacity
     may_be_full = len(store.list_destinations()) * ASSOCIATIONS_MAX >= capacity  # counting a long queue is slow
     if may_be_full and store.view.count("queue") >= capacity:

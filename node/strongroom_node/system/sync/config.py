@@ -19,7 +19,9 @@ _STORAGE_FORMAT_MIN: Final = 3
 _FIELDS: Final = {
     "disabled": Bool("Pause sync in all namespaces. Changes stay queued.", default=False, ignores_null=True),
     "queue_capacity": Int(
-        "Queued secrets of a namespace at which new associations are rejected.", default=1_000_000, ignores_null=True
+        "Maximum number of queued secrets per namespace; new associations are rejected at this limit.",
+        default=1_000_000,
+        ignores_null=True,
     ),
 }
 _FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": StringList("Always empty.")}
@@ -28,7 +30,7 @@ _FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": Str
 def require_upgraded_cluster(store: SyncStore) -> None:
     """Raise BadRequest while an older node could become active: its KV writes would never be synced."""
     if not store.view.is_format_readable(_STORAGE_FORMAT_MIN):
-        raise BadRequest("secret sync needs every node of the cluster to be upgraded first")
+        raise BadRequest("secret sync is unavailable until all nodes of the cluster are upgraded")
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
@@ -88,6 +90,6 @@ PATHS: Final = (
         update=read_flags,
         response_fields=_FLAGS,
         in_namespaces=True,
-        help="Confirm that secret sync is activated, which it always is.",
+        help="Activate secret sync. This has no effect, because sync is always activated.",
     ),
 )

@@ -40,7 +40,7 @@ _MASK: Final = "*****"
 _RESERVED_TAGS: Final = frozenset({"", VAULT_TAG, OWNER_TAG})
 
 _OPTIONS: Final[Mapping[str, Field]] = {
-    "secret_name_template": Text("Template of the remote names.", max_length=4096),
+    "secret_name_template": Text("Template for the names of secrets at the destination.", max_length=4096),
     "granularity": Text(
         "secret-path syncs a secret as one JSON value, secret-key each key separately.",
         options=("secret-path", "secret-key"),
@@ -53,7 +53,7 @@ _OPTIONS: Final[Mapping[str, Field]] = {
 _RESPONSE: Final[Mapping[str, Field]] = {
     "name": NAME_FIELD,
     "type": Text("Type of the destination."),
-    "connection_details": AnyValue("The cloud's settings, with credentials masked."),
+    "connection_details": AnyValue("The cloud provider's settings, with credentials masked."),
     "options": AnyValue("secret_name_template, granularity_level and custom_tags."),
 }
 
@@ -171,7 +171,7 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, ke
             mount_path = association.mount_path if mount is None else mount.path
             if not caller.is_allowed(Operation.READ, f"{mount_path}data/{association.path}"):
                 raise caller.deny(
-                    "this change may select another account, so the token must be able to read every synced secret"
+                    "this change may target a different account, so the token must be able to read every synced secret"
                 )
         after = secret_ids[-1]
 
@@ -182,7 +182,7 @@ async def write_destination(
     """Create or change a destination. Its associations are queued, so that new credentials and tags take effect."""
     store, name = engine.components.sync, request.get("name")
     if not _NAME.fullmatch(name):
-        raise BadRequest('a destination\'s name consists of letters, digits and "_", with "-" and "." inside')
+        raise BadRequest('a destination name must consist of letters, digits and "_", with "-" and "." allowed inside')
     require_upgraded_cluster(store)
     key = f"{kind.name}/{name}"
     before = require_destination(store, key) if is_patch else store.get_destination(key)
@@ -198,11 +198,13 @@ async def write_destination(
         if (current and _strip_progress(current)) != (before and _strip_progress(before)):
             raise BadRequest(f"the sync destination {key} was modified concurrently; check it and retry")
         if current is None and len(store.list_destinations(tx)) >= DESTINATIONS_MAX:
-            raise BadRequest(f"a namespace has at most {DESTINATIONS_MAX} sync destinations")
+            raise BadRequest(f"a namespace can have at most {DESTINATIONS_MAX} sync destinations")
         if current is None or not store.list_associations(key, limit=1, tx=tx):
             store.put_destination(tx, after)
         elif old_location not in {location, ""}:
-            raise BadRequest(f"the destination has secrets in {old_location}; create another one for {location}")
+            raise BadRequest(
+                f"the destination has synced secrets in {old_location}; create a new destination for {location}"
+            )
         else:
             store.start_sweep(tx, after, is_forced=current.is_sweep_forced)
     await tx.commit()
@@ -233,7 +235,7 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
     if (destination := store.get_destination(key)) is None:
         await engine.sync_clients.evict(key)
         return None
-    warning = "the destination is deleted once its remote secrets are; read its associations for their status"
+    warning = "the destination will be deleted after its remote secrets; read its associations for the status"
     return Response(data=_describe_destination(destination), warnings=[warning])
 
 

@@ -239,7 +239,7 @@ _NEXT: Final = Text("The cursor for `after`; empty when all leases were scanned.
 _HIDDEN: Final = Int("Number of leases that were skipped because of a `deny`.")
 _PROGRESS: Final = {
     "scanned": Int("With `next`: the number of leases that this request scanned."),
-    "total": Int("In the first response of a long scan: the number of all leases."),
+    "total": Int("In the first response of a long scan: the total number of leases."),
 }
 _OWNER: Final = Text("The owner's ID, as listed by sys/leases/owners.")
 

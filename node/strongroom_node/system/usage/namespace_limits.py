@@ -78,13 +78,11 @@ async def delete_limits(engine: "SystemEngine", request: Request) -> None:
 
 
 _LIMITS: Final[dict[str, Field]] = {
-    "max_bytes": Int("Limit of the stored bytes, without tokens and leases; 0 for none.", ignores_null=True),
-    "max_leases": Int("Limit of the leases and service tokens; 0 for none.", ignores_null=True),
-    "max_mounts": Int("Limit of the secrets engines and auth methods; 0 for none.", ignores_null=True),
-    "max_namespaces": Int("Limit of the descendant namespaces; 0 for none.", ignores_null=True),
-    "rate": Int(
-        "Limit of the requests per second on each node, from all clients together; 0 for none.", ignores_null=True
-    ),
+    "max_bytes": Int("Maximum stored bytes, excluding tokens and leases; 0 for no limit.", ignores_null=True),
+    "max_leases": Int("Maximum number of leases and service tokens; 0 for no limit.", ignores_null=True),
+    "max_mounts": Int("Maximum number of secrets engines and auth methods; 0 for no limit.", ignores_null=True),
+    "max_namespaces": Int("Maximum number of descendant namespaces; 0 for no limit.", ignores_null=True),
+    "rate": Int("Maximum requests per second on each node, across all clients; 0 for no limit.", ignores_null=True),
 }
 
 PATHS: Final = allow_in_namespaces(
@@ -94,13 +92,13 @@ PATHS: Final = allow_in_namespaces(
         read=read_usage,
         list=list_usage,
         response_fields={
-            "bytes": Int("Stored bytes, without tokens and leases."),
+            "bytes": Int("Stored bytes, excluding tokens and leases."),
             "leases": Int("Leases and service tokens."),
-            "mounts": Int("Secrets engines and auth methods, without the built-in ones."),
+            "mounts": Int("Secrets engines and auth methods, excluding the built-in ones."),
             "namespaces": Int("Descendant namespaces."),
             **_LIMITS,
         },
-        help="Show the usage of this namespace with its descendants, or list that of each child.",
+        help="Show the usage of this namespace with its descendants, or list the usage of each child.",
     ),
     Path(
         "quotas/namespace",

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 PERIOD_RESPONSE_FIELDS: Final[dict[str, Field]] = {
-    "from": Text("Start of the period that the counters cover; null if they cover none yet.")
+    "from": Text("Start of the period that the counters cover; null if counting has not started.")
 }
 
 

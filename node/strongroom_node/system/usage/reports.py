@@ -105,7 +105,9 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
             activity.live_secrets += not lease.is_token
 
     if not await _visit_leases(engine, count_lease):
-        query.warnings.append("There are too many leases to count here. sys/leases/owners counts all of them.")
+        query.warnings.append(
+            "There are too many leases to count in this report. sys/leases/owners counts all of them."
+        )
     top_callers = heapq.nlargest(limit, activities.items(), key=lambda item: _weigh_activity(item[1]))
     callers = [
         {
@@ -132,7 +134,7 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     await query.start(request.get("since"))
     baseline, warnings, end = usage.censuses.find(query.since), [], engine.components.now()
     if baseline is None or baseline.time > query.since:
-        warnings.append("No census is as old as the requested period; a shorter one is shown.")
+        warnings.append("No census exists from the start of the requested period; a shorter period is shown.")
     start = query.since if baseline is None else baseline.time
     sizes = await usage.count_records(FOREGROUND_DELAY_FACTOR)
     issued: defaultdict[Group, Tally[Owner]] = defaultdict(Tally)
@@ -271,7 +273,7 @@ PATHS: Final = (
         in_namespaces=True,
         response_fields={
             "from": Text("Time of the census that sizes are compared with; null if there is none yet."),
-            "to": Text("Time of the sizes."),
+            "to": Text("Time at which the sizes were measured."),
             "groups": AnyValue("Groups, with kind, path, size, change, owner and owner_share."),
             "series": AnyValue("With `daily`: days, oldest first, with time, tokens, leases, secrets and entities."),
         },
@@ -291,11 +293,11 @@ PATHS: Final = (
         in_namespaces=True,
         response_fields={
             **PERIOD_RESPONSE_FIELDS,
-            "counting_began": Text("Since when all reads are known; null if not all nodes count yet."),
+            "counting_began": Text("Time since which all reads are tracked; null until all nodes track usage."),
             "results": AnyValue("Secrets, with path, updated_time and last_read."),
             "next": Text("The cursor for `after`; empty when the scan is complete."),
         },
-        help="List the KV secrets that were not read or written for some days.",
+        help="List the KV secrets that were not read or written for a given number of days.",
         description="Lists only the secrets whose folder the token may list.",
     ),
     Path(

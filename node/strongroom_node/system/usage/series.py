@@ -60,7 +60,7 @@ PATHS: Final = (
         "usage/requests",
         fields={
             "interval": Text(
-                "Length of one point of the series.", choices=tuple(INTERVALS), default="hour", query=True
+                "Interval between the points of the series.", choices=tuple(INTERVALS), default="hour", query=True
             ),
             "since": Duration(
                 "Length of the period. The default is the maximum: 1h by minute, 24h by hour, 30 days by day.",
@@ -74,7 +74,7 @@ PATHS: Final = (
         in_namespaces=True,
         response_fields={
             **PERIOD_RESPONSE_FIELDS,
-            "interval": Text("Length of one point of the series."),
+            "interval": Text("Interval between the points of the series."),
             "series": AnyValue("Points, oldest first, with time, requests, denied and logins."),
         },
         help="Show the numbers of requests, denials and logins over time.",

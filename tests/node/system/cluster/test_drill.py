@@ -226,7 +226,7 @@ def test_an_interrupt_removes_the_mount_and_a_silenced_node_can_be_stopped(stage
 
 async def test_a_server_without_a_cluster_rejects_drills():
     async with running_node() as node:
-        assert "this server runs alone" in str(await node.expect_error("update", "sys/drill", kind="step-down"))
+        assert "this server is not clustered" in str(await node.expect_error("update", "sys/drill", kind="step-down"))
 
 
 async def test_a_drill_needs_sudo():

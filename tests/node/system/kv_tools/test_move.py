@@ -205,7 +205,7 @@ async def test_copy_of_a_single_secret_needs_neither_the_delete_nor_the_list_cap
 @pytest.mark.parametrize("rules", [{"secret/metadata/team/sub/*": "delete"}, {"secret/data/team/sub/api": "deny"}])
 async def test_move_of_a_folder_with_a_hidden_secret_is_denied_without_revealing_its_name(node, team, rules):
     message = await reject(node, PermissionDenied, token=await create_token(node, MOVER | rules))
-    assert message == "permission denied: the token may not list or read every secret below secret/team/"
+    assert message == "permission denied: the token lacks permission to list or read every secret below secret/team/"
 
 
 @pytest.mark.parametrize(
@@ -234,7 +234,7 @@ async def test_a_batched_transfer_resumes_with_or_without_its_cursor(node, team,
     plan = await move(node, **options, dry_run=True)
     assert (plan["secrets"], plan["already_copied"]) == (2, int(copy))
     cursor = (await move(node, **options))["next"]
-    assert "not a cursor" in await reject(node, BadRequest, batched=True, after=cursor)
+    assert "not a valid cursor" in await reject(node, BadRequest, batched=True, after=cursor)
     assert (await move(node, **options, after=cursor))["next"] == ""
     assert await dump_folder(node, "other/shop/") == team
     assert await dump_folder(node, "secret/team/") == (team if copy else {})

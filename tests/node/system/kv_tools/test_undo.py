@@ -136,7 +136,7 @@ async def test_one_unrestorable_secret_prevents_all_changes_unless_the_undo_is_p
     await put(node, "secret/team/removed", "another secret")
     await put(node, "secret/team/deleted", *range(10))
     message = await reject(node, BadRequest, mistake)
-    assert "3 problems, the first at secret/team/deleted: the version of that time was trimmed" in message
+    assert "3 problems, the first at secret/team/deleted: the version at that time was trimmed" in message
     changes, problems = summarize(await undo(node, mistake, partial=True))
     assert (changes.keys(), await get(node, "secret/team/changed")) == ({"changed", "created"}, "changed")
     assert problems == {"deleted": "trimmed", "removed": "path_reused", "same": "destroyed"}
@@ -275,8 +275,10 @@ async def test_partial_undo_resumed_with_its_cursor_has_linear_total_cost(node, 
     assert (len(planned) < 3 * 40, len(trash_scans)) == (True, scan_count)
     assert (await undo(node, before, dry_run=True))["changes"] == []
     assert await get(node, "secret/team/05-removed") == "restored"
-    assert "not a cursor" in await reject(node, BadRequest, before, "secret/", partial=True, after=results[0]["next"])
-    assert "needs partial" in await reject(node, BadRequest, before, after=results[0]["next"])
+    assert "not a valid cursor" in await reject(
+        node, BadRequest, before, "secret/", partial=True, after=results[0]["next"]
+    )
+    assert 'requires "partial"' in await reject(node, BadRequest, before, after=results[0]["next"])
 
 
 async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_secret(node, mistake, monkeypatch):
@@ -290,7 +292,7 @@ async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_secret(node,
 
 @pytest.mark.parametrize("to", ["", "yesterday", "2023-01-01T00:00:00", "2999-01-01T00:00:00Z", "0001-01-01T00:00:00Z"])
 async def test_undo_target_must_be_an_rfc_3339_timestamp_in_the_past(node, mistake, to):
-    assert (await reject(node, BadRequest, to)).startswith("to must be")
+    assert (await reject(node, BadRequest, to)).startswith('"to" must be')
 
 
 async def test_without_trash_retention_the_response_reports_that_removed_secrets_are_missing():

@@ -175,7 +175,7 @@ async def test_supplied_requests_are_evaluated_without_usage_tracking():
         ("", {"limit": 0}, "limit must be"),
         ("", {"requests": [{"path": "a"}]}, "requests is invalid"),
         ("", {"requests": [{"operation": "fly", "path": "a", "policies": []}]}, "operation of each request"),
-        ("", {"requests": [], "since": "1h"}, "either requests or since"),
+        ("", {"requests": [], "since": "1h"}, '"requests" and "since" are mutually exclusive'),
     ],
 )
 async def test_invalid_input_is_rejected_with_its_cause(node, text, fields, message):
