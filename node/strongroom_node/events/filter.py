@@ -87,7 +87,7 @@ class _Parser:
 
     def _pop_token(self, expected: str) -> str:
         if not self._tokens:
-            raise _build_error(f"{expected} is missing at the end")
+            raise _build_error(f"unexpected end of the expression, expected {expected}")
         return self._tokens.popleft()
 
     def _parse_expression(self, depth: int) -> Predicate:

@@ -62,12 +62,9 @@ class EventLog:
         self.may_be_recording = True
 
     async def start_recording(self) -> None:
-        """Record events from now on, if that is not the case yet. Raises BadRequest, or NotActive on a standby."""
+        """Start recording events, unless already started. Raises BadRequest, or NotActive on a standby."""
         if not self.view.is_format_readable(_EVENTS_FORMAT):
-            raise BadRequest(
-                f"events need storage format {_EVENTS_FORMAT}, which not all nodes of this cluster support yet: "
-                "upgrade them first"
-            )
+            raise BadRequest(f"events require storage format {_EVENTS_FORMAT}; upgrade all nodes of the cluster first")
         with self.view.transaction() as tx:
             self.may_be_recording = True
             head = tx.get(_HEAD)

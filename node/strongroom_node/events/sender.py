@@ -50,7 +50,7 @@ class ScopedEventSender:
     ) -> None:
         metadata = dict(metadata)
         if not event_type or len(encode_event((event_type, metadata, entity_ids, note))) > EVENT_BYTES_MAX:
-            raise BadRequest(f"an event needs a type, and may have at most {EVENT_BYTES_MAX} bytes")
+            raise BadRequest(f"an event must have a type, and must not exceed {EVENT_BYTES_MAX} bytes")
         mount = self._mount
         if mount is not None:
             # Not normalized: with `..`, a plugin could otherwise emit events for the paths of another mount.

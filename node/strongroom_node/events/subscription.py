@@ -79,7 +79,10 @@ class Subscription:
         except EventsLost:
             code, reason = EVENTS_LOST, LOST_MESSAGE
         except PermissionDenied:
-            code, reason = ACCESS_DENIED, "permission denied: the token has ended, or may no longer subscribe"
+            code, reason = (
+                ACCESS_DENIED,
+                "permission denied: the token has expired, was revoked, or may no longer subscribe",
+            )
         except NamespaceLocked:
             code, reason = RETRY_LATER, LOCKED
         except FeedEnded as error:

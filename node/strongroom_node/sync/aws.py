@@ -34,13 +34,13 @@ _INVALID_TAG_CHARACTERS: Final = re.compile(r"[^\w .:/=+@-]")
 async def create_client(settings: Mapping[str, Any], tags: dict[str, str], system: SystemView) -> "SecretsManager":
     """Validate the settings and create the client. Raises BadRequest."""
     if bool(settings.get("access_key_id")) != bool(settings.get("secret_access_key")):
-        raise BadRequest("set both access_key_id and secret_access_key, or neither")
+        raise BadRequest("access_key_id and secret_access_key must be set together")
     if not re.fullmatch(r"\w*", settings.get("access_key_id", ""), re.ASCII):
         raise BadRequest("access_key_id must consist of letters and digits")
     if not settings.get("access_key_id"):
         system.require_host_identity("set access_key_id and secret_access_key")
     if settings.get("external_id") and not settings.get("role_arn"):
-        raise BadRequest("external_id needs role_arn")
+        raise BadRequest("external_id requires role_arn")
     region = settings.get("region", "")
     if not region:
         system.require_host_identity("set region")
@@ -48,7 +48,9 @@ async def create_client(settings: Mapping[str, Any], tags: dict[str, str], syste
     if not re.fullmatch(REGION, region):
         raise BadRequest("region must be the name of an AWS region, such as us-east-1")
     if any(len(key) > 128 or len(value) > 256 or key.lower().startswith("aws:") for key, value in tags.items()):
-        raise BadRequest('custom_tags: AWS allows keys of 128 characters without the prefix "aws:", and values of 256')
+        raise BadRequest(
+            'custom_tags: AWS limits keys to 128 characters and values to 256, and reserves the prefix "aws:"'
+        )
     return SecretsManager(settings, region, tags, system)
 
 
@@ -125,7 +127,7 @@ class SecretsManager:
         except aws.AWSErrorResponse as error:
             if not error.code.startswith("AccessDenied"):
                 raise
-            hint = "delete it there, or allow secretsmanager:DescribeSecret if this destination created it"
+            hint = "delete it in AWS, or allow secretsmanager:DescribeSecret if this destination created it"
             raise ForeignSecret(name, hint) from error
         if self._owner_tag not in (description.get("Tags") or ()):
             raise ForeignSecret(name)

@@ -31,7 +31,7 @@ async def create_client(settings: Mapping[str, Any], tags: dict[str, str], syste
     if not settings.get("client_secret"):
         system.require_host_identity("set tenant_id, client_id and client_secret")
     if any(len(key) > 512 or len(value) > 512 for key, value in tags.items()):
-        raise BadRequest("custom_tags: Azure allows keys and values of 512 characters")
+        raise BadRequest("custom_tags: Azure limits keys and values to 512 characters")
     fields = (settings.get(name, "") for name in ("tenant_id", "client_id", "client_secret"))
     return KeyVaultSecrets(url, AzureClient(AzureCredentials(environment, *fields), create_rest_client()), tags)
 
@@ -89,5 +89,5 @@ class KeyVaultSecrets:
             return False
         tags = secret.get("tags")
         if not isinstance(tags, dict) or tags.get(OWNER_TAG) != self._tags[OWNER_TAG]:
-            raise ForeignSecret(name, "delete and purge it there, or change secret_name_template")
+            raise ForeignSecret(name, "delete and purge it in Azure, or change secret_name_template")
         return True

@@ -20,8 +20,10 @@ OWNER_TAG: Final = "strongroom-owner"
 class ForeignSecret(BadRequest):
     """A remote secret with the name exists, and was not created by this destination. It stays untouched."""
 
-    def __init__(self, name: str, hint: str = "delete it there, or change secret_name_template") -> None:
-        super().__init__(f'the destination has a secret "{name}" that is not known to be ours: {hint}')
+    def __init__(self, name: str, hint: str = "delete it at the destination, or change secret_name_template") -> None:
+        super().__init__(
+            f'the remote secret "{name}" exists, and cannot be verified as owned by this destination: {hint}'
+        )
 
 
 @dataclass(slots=True)

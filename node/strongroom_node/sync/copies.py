@@ -41,7 +41,8 @@ def plan_copies(
     destination: Destination, association: Association, namespace: Namespace, body: bytes
 ) -> dict[str, SecretCopy]:
     """Return the remote secrets for a version's JSON, by name. Raises BadRequest if the cloud cannot store them."""
-    cloud, copies = DESTINATION_TYPES[destination.type], dict[str, SecretCopy]()
+    cloud = DESTINATION_TYPES[destination.type]
+    copies: dict[str, SecretCopy] = {}
     fields = _build_fields(destination, association, namespace)
     try:
         template = UsernameTemplate(association.template, {*fields, "SecretKey"})
@@ -114,14 +115,15 @@ def _split_secret(body: bytes, granularity: str) -> list[SecretCopy]:
     values = msgspec.json.decode(body, type=dict[str, msgspec.Raw])  # numbers keep their digits
     if len(values) > KEYS_MAX or any(len(key) > KEY_CHARACTERS_MAX for key in values):
         raise BadRequest(
-            f"a secret that is synced by key has at most {KEYS_MAX} keys of {KEY_CHARACTERS_MAX} characters"
+            f"a secret that is synced by key can have at most {KEYS_MAX} keys of up to {KEY_CHARACTERS_MAX} characters"
         )
     texts = {key: bytes(raw).decode() for key, raw in values.items()}
     return [SecretCopy(key, msgspec.json.decode(text) if text[0] == '"' else text) for key, text in texts.items()]
 
 
 def _check_size(cloud: DestinationType, copy: SecretCopy) -> None:
-    size, subject = len(copy.value.encode()), f'the value of "{copy.key}"' if copy.key else "the secret"
+    size = len(copy.value.encode())
+    subject = f'the value of "{copy.key}"' if copy.key else "the secret"
     if size > cloud.value_bytes_max:
         raise BadRequest(
             f"{subject} is too large: it has {size} bytes, and {cloud.title} allows {cloud.value_bytes_max}"

@@ -9,14 +9,20 @@ from typing import Final
 
 from strongroom_node.sdk.fields import Bool, Field, Ignored, KeyValue, StringList, Text, Unsupported
 
-_NO_FEDERATION: Final = "workload identity federation is not available; omit the credentials to use the node's own"
+_NO_FEDERATION: Final = "workload identity federation is not available; omit the credentials to use the node's identity"
 _NETWORKS_MAX: Final = 256
 
 _SHARED_FIELDS: Final[Mapping[str, Field]] = {
-    "allowed_ipv4_addresses": StringList("Private IPv4 networks that the service may be in.", max_items=_NETWORKS_MAX),
-    "allowed_ipv6_addresses": StringList("Private IPv6 networks that the service may be in.", max_items=_NETWORKS_MAX),
-    "allowed_ports": StringList("Ports that may be used. If set, it must include 443.", max_items=_NETWORKS_MAX),
-    "disable_strict_networking": Bool("Allow the service to have any address."),
+    "allowed_ipv4_addresses": StringList(
+        "Private IPv4 addresses or CIDR blocks that the destination may resolve to.", max_items=_NETWORKS_MAX
+    ),
+    "allowed_ipv6_addresses": StringList(
+        "Private IPv6 addresses or CIDR blocks that the destination may resolve to.", max_items=_NETWORKS_MAX
+    ),
+    "allowed_ports": StringList(
+        "Allowed destination ports. If set, the list must include 443.", max_items=_NETWORKS_MAX
+    ),
+    "disable_strict_networking": Bool("Allow the destination to resolve to any address."),
     "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),
     "identity_token_key": Ignored(_NO_FEDERATION, default=""),
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
@@ -51,7 +57,7 @@ _AWS: Final = DestinationType(
     title="AWS Secrets Manager",
     module="strongroom_node.sync.aws",
     fields={
-        "access_key_id": Text("Access key ID. Default: the node's.", secret=True, common=True, max_length=128),
+        "access_key_id": Text("Access key ID. Default: the node's identity.", secret=True, common=True, max_length=128),
         "secret_access_key": Text("Secret access key.", secret=True, common=True, max_length=1024),
         "region": Text("Region of the secrets. Default: the node's AWS_REGION.", common=True, max_length=64),
         "role_arn": Text("IAM role to assume.", max_length=2048),

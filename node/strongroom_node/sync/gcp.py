@@ -24,7 +24,7 @@ STALE_VERSIONS_MAX: Final = 16
 """Versions that one write destroys. There is more than one only after lost responses or another client's writes."""
 
 _LABEL_CHARACTERS_MAX: Final = 63
-_UNKNOWN_OWNER_HINT: Final = "delete it there, or grant secretmanager.secrets.get if this destination created it"
+_UNKNOWN_OWNER_HINT: Final = "delete it in GCP, or grant secretmanager.secrets.get if this destination created it"
 _CONFLICT_CODES: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
 _NO_RECEIPT: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
 
@@ -54,9 +54,9 @@ def build_labels(tags: Mapping[str, str]) -> dict[str, str]:
     """Convert tags to labels, which allow lower-case letters, digits, `_` and `-`. Raises BadRequest."""
     labels = {_normalize_label(key): _normalize_label(value) for key, value in tags.items()}
     if len(labels) < len(tags):
-        raise BadRequest("custom_tags: two keys are the same as GCP labels")
+        raise BadRequest("custom_tags: two keys map to the same GCP label")
     if any(not key[:1].isalpha() or max(len(key), len(value)) > _LABEL_CHARACTERS_MAX for key, value in labels.items()):
-        raise BadRequest("custom_tags: GCP allows keys and values of 63 characters, and a key starts with a letter")
+        raise BadRequest("custom_tags: GCP limits keys and values to 63 characters, and keys must start with a letter")
     return labels
 
 

@@ -92,7 +92,7 @@ def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callabl
     except (BarrierUninitialized, FrameInvalid, StoreCorrupt) as error:
         raise VerificationFailed(FailureReason.CORRUPT, f"the snapshot cannot be unsealed: {error}") from error
     if not is_authenticated_by(root_key, contents.sums, contents.sealed):
-        message = "the snapshot was modified without its keys: the MAC of its checksums is invalid"
+        message = "the snapshot has been tampered with: the MAC of its checksums is invalid"
         raise VerificationFailed(FailureReason.MODIFIED, message)
 
 
@@ -205,5 +205,7 @@ def _check_mount_types(mounts: list[Mount], verdict: Verdict) -> None:
         not mount.is_external and mount.type not in (auth_methods if mount.is_auth else engines) for mount in mounts
     )
     if verdict.unknown_mounts:
-        message = f"{verdict.unknown_mounts:,} of {verdict.mounts:,} mounts have a type that is not installed here"
+        message = (
+            f"{verdict.unknown_mounts:,} of {verdict.mounts:,} mounts have a type that is not installed on this host"
+        )
         raise VerificationFailed(FailureReason.UNKNOWN_MOUNT_TYPE, message)

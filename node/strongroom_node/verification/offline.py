@@ -101,7 +101,7 @@ def collect_shares(read_share: ShareReader, threshold: int) -> bytes:
     for number in range(1, threshold + 1):
         share_text = read_share(number, threshold)
         if not share_text:
-            message = f"the snapshot needs {threshold} of its unseal keys, and {len(shares)} were provided"
+            message = f"the snapshot requires {threshold} unseal keys, but {len(shares)} were provided"
             raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
         try:
             share = decode_share(share_text)
@@ -116,4 +116,4 @@ def collect_shares(read_share: ShareReader, threshold: int) -> bytes:
     try:
         return combine_shares(shares, threshold)
     except ShareInvalid as error:
-        raise VerificationFailed(FailureReason.WRONG_KEY, "the unseal keys do not belong together") from error
+        raise VerificationFailed(FailureReason.WRONG_KEY, "the unseal keys are not shares of the same key") from error

@@ -80,7 +80,7 @@ class ScratchStore:
 
     def _require_space(self) -> None:
         if shutil.disk_usage(self._directory).free < self._spare_bytes:
-            raise StoreFull(f"less than {self._spare_bytes >> 20} MiB are free")
+            raise StoreFull(f"less than {self._spare_bytes >> 20} MiB of disk space is free")
 
 
 @contextmanager

@@ -127,15 +127,17 @@ class WatchRegistry:
         if self._get_node_state is None:
             raise Unavailable(SEALED)
         if len(self) + self._subscription_count >= WATCHES_MAX:
-            raise TooManyRequests(f"{WATCHES_MAX} watches are open at this node; poll the paths instead")
+            raise TooManyRequests(f"this node has reached its limit of {WATCHES_MAX} watches; poll the paths instead")
         if self._count_by_token[watch.token] >= WATCHES_PER_TOKEN_MAX:
-            raise TooManyRequests(f"{WATCHES_PER_TOKEN_MAX} watches of this token are open; put more paths in each")
+            raise TooManyRequests(
+                f"this token has reached its limit of {WATCHES_PER_TOKEN_MAX} watches; combine paths into fewer watches"
+            )
         if self._path_characters + watch.size > PATH_CHARACTERS_MAX:
-            raise TooManyRequests("the paths watched at this node have reached their size limit; poll them instead")
+            raise TooManyRequests("this node has reached its size limit for watched paths; poll the paths instead")
         self._require_shares(watch.tenant, watch.size)
         watch.task = asyncio.current_task()
         if watch.task is None:
-            raise Unavailable("only a task can wait")
+            raise Unavailable("a watch must run in an asyncio task")
         watch.node_state = self._get_node_state()
         self._watches[watch.task] = watch
         self._count_by_token[watch.token] += 1
@@ -146,9 +148,13 @@ class WatchRegistry:
     def reserve_subscription(self, token: str, tenant: str) -> Iterator[None]:
         """Hold the slot of an event subscription, whose arguments are as for `Watch`. Raises TooManyRequests."""
         if len(self) + self._subscription_count >= WATCHES_MAX:
-            raise TooManyRequests(f"{WATCHES_MAX} watches and subscriptions are open at this node; use another node")
+            raise TooManyRequests(
+                f"this node has reached its limit of {WATCHES_MAX} watches and subscriptions; use another node"
+            )
         if self._subscriptions_by_token[token] >= SUBSCRIPTIONS_PER_TOKEN_MAX:
-            raise TooManyRequests(f"{SUBSCRIPTIONS_PER_TOKEN_MAX} subscriptions of this token are open at this node")
+            raise TooManyRequests(
+                f"this token has reached its limit of {SUBSCRIPTIONS_PER_TOKEN_MAX} subscriptions on this node"
+            )
         self._require_shares(tenant, 0)
         self._count_subscription(token, tenant, 1)
         try:
@@ -171,7 +177,7 @@ class WatchRegistry:
     def _require_share(self, size: int, tenant: str, share: float, subject: str) -> None:
         has_slot = self._count_by_tenant[tenant] < WATCHES_MAX * share
         if not has_slot or self._path_characters_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
-            raise TooManyRequests(f"{subject} have used their share of this node's watches; poll the paths instead")
+            raise TooManyRequests(f"{subject} have reached their watch quota on this node; poll the paths instead")
 
     def _count_for_tenant(self, own_tenant: str, size: int, change: int) -> None:
         for tenant in (own_tenant, _ALL_TENANTS) if own_tenant else ():

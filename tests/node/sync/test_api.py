@@ -92,7 +92,7 @@ async def test_an_invalid_association_is_rejected(sync, node, mount, name, messa
     ("destination", "fields", "message"),
     [
         ("aws-sm", {"region": "s3.example.test"}, "region must be"),
-        ("aws-sm", {"secret_access_key": ""}, "set both"),
+        ("aws-sm", {"secret_access_key": ""}, "must be set together"),
         ("aws-sm", {"granularity": "word"}, "granularity must be"),
         ("aws-sm", {"secret_name_template": "{{ .Nothing }}"}, "secret_name_template has no field"),
         ("aws-sm", {"secret_name_template": "{{ random 8 }}"}, "random values"),
@@ -121,7 +121,7 @@ async def test_destination_with_secrets_cannot_change_its_location_and_is_delete
     for name in names:
         await sync.write(name, n=1)
     await asyncio.gather(*map(sync.associate, names))
-    with pytest.raises(BadRequest, match="create another one"):
+    with pytest.raises(BadRequest, match="create a new destination"):
         await node.request("patch", sync.path, key_vault_uri="https://other.vault.azure.net")
     with pytest.raises(BadRequest, match="still managing secrets"):
         await node.request("delete", sync.path)

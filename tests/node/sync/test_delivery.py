@@ -120,7 +120,7 @@ async def test_a_foreign_secret_is_neither_overwritten_nor_deleted(sync, store, 
     store.create_foreign("app", "theirs")
     await sync.write("app", n=1)
     entry = await sync.associate("app")
-    assert (entry["sync_status"], "not known to be ours" in entry["error"]) == ("CLIENT_SIDE_ERROR", True)
+    assert (entry["sync_status"], "cannot be verified as owned" in entry["error"]) == ("CLIENT_SIDE_ERROR", True)
     assert (await sync.associate("app", "remove"))["sync_status"] == "UNSYNCED"
     assert store.read_values() == {"app": "theirs"}
 

@@ -209,7 +209,7 @@ def test_verification_succeeds_with_unseal_key_shares(verify, shamir):
     assert verify(shamir.archive, key="", stdin=f"{first}\n{second}").result == "good"
     foreign = ("B" if second[0] == "A" else "A") + second[1:]
     for stdin, reason, message in (
-        (first, "key_required", "needs 2 of its unseal keys, and 1"),
+        (first, "key_required", "requires 2 unseal keys, but 1"),
         (f"{first}\n{first}", "key_required", "already provided"),
         (f"{first}\n{second[:-3]}", "key_required", "key 2 is mistyped"),
         (f"{first}\n{foreign}", "wrong_key", "with these unseal keys"),

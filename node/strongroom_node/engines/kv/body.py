@@ -84,7 +84,7 @@ def _check_depth_and_keys(raw: bytes) -> None:
         if depth > DEPTH_MAX:
             raise BadRequest(f"the secret is nested more than {DEPTH_MAX} levels deep")
         if members > KEYS_MAX:
-            raise BadRequest(f"the secret holds more than {KEYS_MAX} keys")
+            raise BadRequest(f"the secret contains more than {KEYS_MAX} keys")
         level = next_level
 
 

@@ -29,7 +29,7 @@ class RestoreSource(StrEnum):
 
 
 class UndoProblem(StrEnum):
-    """Why a secret cannot return to its past state."""
+    """Why a secret cannot be restored to its past state."""
 
     DESTROYED = "destroyed"
     TRIMMED = "trimmed"
