@@ -141,7 +141,7 @@ class EventFeed:
                 if is_tick := loop.time() >= next_tick:
                     next_tick = loop.time() + TICK_SECONDS
                     self.tick_count += 1
-                if self._waiters and get_node_state().is_cut_off:
+                if self._waiters and get_node_state().is_read_unavailable:
                     self.end_all(NO_QUORUM)
                 elif self._idle_waiters:
                     self._queue_idle(is_tick=is_tick)

@@ -70,11 +70,11 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The remote names that it has claimed, each with its key of the secret; "" means the whole secret."""
     status: SyncStatus = SyncStatus.PENDING
     error: str = ""
-    updated: float = 0.0
-    due: float = 0.0
-    changes: int = 0
+    updated_at: float = msgspec.field(name="updated", default=0.0)
+    due_at: float = msgspec.field(name="due", default=0.0)
+    change_count: int = msgspec.field(name="changes", default=0)
     """Counts the times it was queued, so that a delivery notices a change that it has missed."""
-    failures: int = 0
+    failure_count: int = msgspec.field(name="failures", default=0)
     is_removed: bool = False
     is_forced: bool = False
     """Whether the next delivery also sends values that have not changed."""

@@ -132,12 +132,12 @@ class SyncStore:
     def put_association(self, tx: Transaction, key: str, secret_id: str, association: Association | None) -> None:
         """Write an association with its index entries. None deletes it, and releases its remote names."""
         tx, before = tx.at(self.view), self.get_association(key, secret_id, tx)
-        if before is not None and before.due:
-            tx.delete(f"queue/{key}/{build_due_key(before.due, secret_id)}")
+        if before is not None and before.due_at:
+            tx.delete(f"queue/{key}/{build_due_key(before.due_at, secret_id)}")
         if association is not None:
             tx.put(f"associations/{key}/{secret_id}", _encode(association))
-            if association.due:
-                tx.put(f"queue/{key}/{build_due_key(association.due, secret_id)}", b"")
+            if association.due_at:
+                tx.put(f"queue/{key}/{build_due_key(association.due_at, secret_id)}", b"")
             if before is None:
                 self._index_secret(tx, secret_id, association.path, key, is_associated=True)
         elif before is not None:
@@ -191,13 +191,14 @@ class SyncStore:
         association, now = self.get_association(key, secret_id, tx), self._now()
         if association is None:
             return
-        is_waiting = association.status is SyncStatus.PENDING and association.due
+        is_waiting = association.status is SyncStatus.PENDING and association.due_at
         association = replace(
             association,
             status=SyncStatus.PENDING,
-            updated=association.updated if is_waiting else now,
-            due=min(association.due or now, now),  # a secret that changes constantly keeps its position in the queue
-            changes=association.changes + 1,
+            updated_at=association.updated_at if is_waiting else now,
+            # A secret that changes constantly keeps its position in the queue.
+            due_at=min(association.due_at or now, now),
+            change_count=association.change_count + 1,
             is_forced=association.is_forced or is_forced,
         )
         self.put_association(tx, key, secret_id, association)

@@ -42,7 +42,7 @@ class SourceKeys:
 
     seal: SourceSeal
     plan: SharePlan
-    held_key: bytes = field(repr=False)
+    combined_key: bytes = field(repr=False)
 
 
 def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: ShareReader) -> SourceKeys:
@@ -56,7 +56,9 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
         _require_seal_type(JSONFields.decode(config).text("type") or "shamir", seal)
         keys = _read_shamir_keys(config, read_share) if seal is None else _read_recovery_keys(store, seal)
         # Before Vault 1.3, the shares combined to the root key itself.
-        root_key = keys.held_key if wrapped_root_key is None else _decode_root_key(keys.seal.unwrap(wrapped_root_key))
+        root_key = (
+            keys.combined_key if wrapped_root_key is None else _decode_root_key(keys.seal.unwrap(wrapped_root_key))
+        )
     except FormatInvalid as error:
         cause = "a rekey or seal migration is unfinished, or the source's root key is corrupt"
         raise TakeoverFailed(f"the keys are wrong, {cause}: {error}") from error
@@ -133,6 +135,6 @@ async def initialize_target(key_store: RootKeyStore, keys: SourceKeys) -> bytes:
     if keys.plan == NO_PLAN and not seal.stores_keys:
         raise TakeoverFailed("the source has no recovery keys that could become unseal keys: configure a seal")
     root_key = key_store.generate_key()
-    await key_store.initialize(root_key, keys.held_key, keys.plan)
+    await key_store.initialize(root_key, keys.combined_key, keys.plan)
     key_store.barrier.unseal(root_key)
     return root_key

@@ -67,9 +67,9 @@ class LastReads:
         for key, total in counters:
             if key.is_allowed and key.operation in _READS:
                 if key.kind is PathKind.OVERFLOW:
-                    yield OVERFLOW, total.last
+                    yield OVERFLOW, total.last_time
                 elif key.kind is PathKind.EXACT and (secret := self._secrets.identify(key.path)) is not None:
-                    yield secret, total.last
+                    yield secret, total.last_time
 
     async def record(self, counters: list[Counter]) -> None:
         """Store the reads among these counters. Missing secrets are skipped, or callers could fill the store."""

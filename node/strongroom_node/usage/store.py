@@ -61,7 +61,7 @@ class CounterStore:
                 record = self._view.get(name.key)
                 if record is None:
                     break
-                add(result, [counter for counter in decode_chunk(record) if counter[1].last >= since])
+                add(result, [counter for counter in decode_chunk(record) if counter[1].last_time >= since])
                 await asyncio.sleep(0)
             else:
                 return result

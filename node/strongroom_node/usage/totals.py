@@ -73,12 +73,14 @@ class Total(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A number of requests, with the times of the first and the last one in Unix seconds."""
 
     requests: int
-    first: int
-    last: int
+    first_time: int = msgspec.field(name="first")
+    last_time: int = msgspec.field(name="last")
 
     def merge(self, other: "Total") -> "Total":
         """Return the total of both."""
-        return Total(self.requests + other.requests, min(self.first, other.first), max(self.last, other.last))
+        return Total(
+            self.requests + other.requests, min(self.first_time, other.first_time), max(self.last_time, other.last_time)
+        )
 
 
 Counter = tuple[CounterKey, Total]

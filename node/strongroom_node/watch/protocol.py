@@ -30,12 +30,12 @@ NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
 class NodeState(NamedTuple):
     """The parts of a node's cluster state that can end a watch early.
 
-    `era` counts the snapshot restores that replaced the node's state. `is_cut_off` means that the node cannot serve
-    current reads, usually because it has no quorum.
+    `era` counts the snapshot restores that replaced the node's state. `is_read_unavailable` means that the node
+    cannot serve current reads, usually because it has no quorum.
     """
 
     era: int
-    is_cut_off: bool
+    is_read_unavailable: bool
 
 
 def validate_indexes(paths: Mapping[str, Any], leases: Mapping[str, Any]) -> Indexes:
@@ -69,4 +69,4 @@ def find_end_reason(initial: NodeState, current: NodeState) -> str:
     """Return why watches at this node must end, or "" if they may continue."""
     if current.era != initial.era:
         return RESTORED
-    return NO_QUORUM if current.is_cut_off else ""
+    return NO_QUORUM if current.is_read_unavailable else ""

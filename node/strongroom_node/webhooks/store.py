@@ -43,11 +43,11 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ca_cert: str = ""
     key: bytes = b""
     previous_key: bytes = b""
-    previous_key_expires: float = 0.0
+    previous_key_expires_at: float = msgspec.field(name="previous_key_expires", default=0.0)
 
     def list_keys(self, now: float) -> tuple[bytes, ...]:
         """Return the keys that sign at this time."""
-        return (self.key, self.previous_key) if now < self.previous_key_expires else (self.key,)
+        return (self.key, self.previous_key) if now < self.previous_key_expires_at else (self.key,)
 
     def __repr__(self) -> str:
         """Omit the keys and the URL, which is a credential for most chat systems."""

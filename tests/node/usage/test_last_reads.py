@@ -10,7 +10,8 @@ from strongroom_node.usage.totals import PathKind
 
 
 def build_counter(path, time, *, operation="read", is_allowed=True, kind=PathKind.EXACT):
-    return SimpleNamespace(path=path, operation=operation, is_allowed=is_allowed, kind=kind), SimpleNamespace(last=time)
+    key = SimpleNamespace(path=path, operation=operation, is_allowed=is_allowed, kind=kind)
+    return key, SimpleNamespace(last_time=time)
 
 
 def create_last_reads(view, existing, now):

@@ -35,7 +35,8 @@ def test_full_counter_table_aggregates_by_mount_and_loses_no_request(counters, s
         expected = [total for key, total in counters if key.path.startswith(mount)]
         actual = [total for key, total in table.totals.items() if key.path.startswith(mount)]
         assert sum(total.requests for total in actual) == sum(total.requests for total in expected)
-        assert max((total.last for total in actual), default=0) == max((total.last for total in expected), default=0)
+        expected_last_time = max((total.last_time for total in expected), default=0)
+        assert max((total.last_time for total in actual), default=0) == expected_last_time
 
 
 @given(COUNTERS)

@@ -144,7 +144,7 @@ async def test_watches_per_token_are_limited_and_each_slot_is_released(node):
 
 
 async def test_change_of_node_state_terminates_only_earlier_watches():
-    node_state = NodeState(era=1, is_cut_off=False)
+    node_state = NodeState(era=1, is_read_unavailable=False)
     watchers = WatchRegistry()
     registry_task = asyncio.create_task(watchers.run(lambda: node_state))
     await asyncio.sleep(0)
@@ -156,12 +156,12 @@ async def test_change_of_node_state_terminates_only_earlier_watches():
         return new_watch
 
     before = await register()
-    node_state = NodeState(era=2, is_cut_off=False)
+    node_state = NodeState(era=2, is_read_unavailable=False)
     after = await register()
     watchers.notify_write(1)
     assert "snapshot" in (await before.result)["ended"]
     assert not after.result.done()
-    node_state = NodeState(era=2, is_cut_off=True)
+    node_state = NodeState(era=2, is_read_unavailable=True)
     watchers.notify_write(2)
     assert "quorum" in (await after.result)["ended"]
     registry_task.cancel()

@@ -26,7 +26,7 @@ class TrashedSecret(msgspec.Struct, frozen=True, array_like=True):
     """A secret's last path and record, and the time of its removal in microseconds."""
 
     path: str
-    removed: int
+    removed_at: int = msgspec.field(name="removed")
     secret: SecretMetadata
 
 
@@ -46,7 +46,7 @@ def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMe
 
 def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: TrashedSecret) -> SecretMetadata:
     """Move the entry at `key` back to its path, which must be free, and return the secret's record."""
-    secret = record.add_gaps(trashed.secret, [Gap(0, trashed.removed, engine.now())])
+    secret = record.add_gaps(trashed.secret, [Gap(0, trashed.removed_at, engine.now())])
     tx.delete(key)
     store_secret(engine, tx, trashed.path, secret)
     return secret

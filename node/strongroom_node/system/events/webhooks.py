@@ -137,7 +137,9 @@ async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | 
         if key == before.key:  # a repeated request would end the overlap of the actual previous secret
             raise BadRequest("the new secret must differ from the current secret")
         previous_key, expires = (before.key, engine.components.now() + overlap) if overlap > 0 else (b"", 0.0)
-        CONFIGS.put(tx, name, before, replace(before, key=key, previous_key=previous_key, previous_key_expires=expires))
+        CONFIGS.put(
+            tx, name, before, replace(before, key=key, previous_key=previous_key, previous_key_expires_at=expires)
+        )
     await tx.commit()
     service.notify_change()
     return None if request.get("secret") else Response(data={"secret": encode_secret(key)})

@@ -221,10 +221,10 @@ class FolderUndo:
         removal_times: dict[str, int] = {}
         for key, entry in iter_trash(self._location.engine):
             yield
-            is_earliest = time < entry.removed < removal_times.get(entry.path, entry.removed + 1)
+            is_earliest = time < entry.removed_at < removal_times.get(entry.path, entry.removed_at + 1)
             is_selected = entry.path > after and self._location.contains(entry.path)
             if is_earliest and is_selected and has_existed(entry.secret, time):
-                removal_times[entry.path], self._trash_keys[entry.path] = entry.removed, key
+                removal_times[entry.path], self._trash_keys[entry.path] = entry.removed_at, key
 
     def _add_plan(self, undo: SecretUndo) -> None:
         """Add a plan as a change or as a problem."""

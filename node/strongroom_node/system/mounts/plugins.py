@@ -32,8 +32,8 @@ _BUILTIN: Final = {"builtin": True, "deprecation_status": "supported", "version"
 _NO_CONTAINERS: Final = "plugins do not run in containers; place the binary in plugin_directory"
 
 
-class _Words(StringList):
-    """Arguments or variables of a process. A single string is one word, even if it has commas."""
+class _ArgumentList(StringList):
+    """Arguments or variables of a process. A single string is one item, even if it has commas."""
 
     __slots__ = ()
     is_comma_separated = False
@@ -224,8 +224,8 @@ PATHS = (
             "sha256": Text("SHA-256 of the binary, in hexadecimal."),
             "sha_256": Text("Deprecated alias of sha256."),
             "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),
-            "args": _Words("Arguments of the command."),
-            "env": _Words("Environment variables of the plugin, as KEY=value.", secret=True),
+            "args": _ArgumentList("Arguments of the command."),
+            "env": _ArgumentList("Environment variables of the plugin, as KEY=value.", secret=True),
             "allowed_namespaces": StringList(
                 "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Unchanged if omitted."
             ),

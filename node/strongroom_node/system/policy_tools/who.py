@@ -111,7 +111,7 @@ def _decide_access_now(
 
 
 def _describe_total(total: Total | None) -> dict[str, Any]:
-    return {"requests": total and total.requests, "last_time": total and format_time(total.last)}
+    return {"requests": total and total.requests, "last_time": total and format_time(total.last_time)}
 
 
 def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, query: Query) -> dict[str, Any]:

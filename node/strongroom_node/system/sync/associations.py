@@ -70,7 +70,7 @@ async def _iter_keys(store: SyncStore, prefix: str) -> AsyncIterator[str]:
 
 
 def _describe_status(association: Association) -> dict[str, str]:
-    status = {"sync_status": association.status.value, "updated_at": format_micros(micros(association.updated))}
+    status = {"sync_status": association.status.value, "updated_at": format_micros(micros(association.updated_at))}
     if not association.error:
         return status
     # Without the action, a client would retry a failed removal with `set`, which sends the secret again.
@@ -205,7 +205,7 @@ async def _await_delivery(components: Components, key: str, secret_id: str, befo
     """Wait briefly for the task, because Vault's clients expect the outcome in the response."""
 
     def get_current() -> Association:
-        removed_association = replace(before, status=SyncStatus.UNSYNCED, error="", updated=components.now())
+        removed_association = replace(before, status=SyncStatus.UNSYNCED, error="", updated_at=components.now())
         return components.sync.get_association(key, secret_id) or removed_association
 
     await wait_for_task(components, lambda: get_current().status is not SyncStatus.PENDING)

@@ -228,21 +228,22 @@ class Delivery:
             if association is None:
                 return
             resend_at = now + RESEND_DELAY_SECONDS if planned.is_sending else association.resend_at
-            association = replace(association, error="", failures=0, is_sending=False, resend_at=resend_at)
-            if association.changes != planned.changes:  # it goes to the end of the queue, so that others get a turn
-                store.put_association(tx, self._key, self._secret_id, replace(association, due=now))
+            association = replace(association, error="", failure_count=0, is_sending=False, resend_at=resend_at)
+            if association.change_count != planned.change_count:
+                # Move it to the end of the queue, so that it cannot starve other associations.
+                store.put_association(tx, self._key, self._secret_id, replace(association, due_at=now))
             elif self._is_removed:
                 store.put_association(tx, self._key, self._secret_id, None)
             else:
-                due = min(filter(None, (resend_at, self._next_change_time)), default=0.0)
+                due_at = min(filter(None, (resend_at, self._next_change_time)), default=0.0)
                 store.put_association(
-                    tx, self._key, self._secret_id, replace(association, status=status, updated=now, due=due)
+                    tx, self._key, self._secret_id, replace(association, status=status, updated_at=now, due_at=due_at)
                 )
         await tx.commit()
         self._count_delivery(status)
         if planned.status is SyncStatus.PENDING:
             delay = self._components.metrics.summary("secrets_sync.delay", destination_type=self._destination.type)
-            delay.observe(max(0.0, now - planned.updated) * 1000)
+            delay.observe(max(0.0, now - planned.updated_at) * 1000)
 
     async def _store_failure(self, planned: Association, error: Exception) -> None:
         store, now = self._store, self._components.now()
@@ -251,13 +252,17 @@ class Delivery:
             association = store.get_association(self._key, self._secret_id, tx)
             if association is None:
                 return
-            failures = association.failures + 1
-            retry_at = now + backoff.compute_delay(failures)
+            failure_count = association.failure_count + 1
+            retry_at = now + backoff.compute_delay(failure_count)
             is_in_doubt = planned.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
-            association = replace(association, error=message, failures=failures, is_sending=is_in_doubt, due=now)
-            if association.changes == planned.changes:
-                due = min(filter(None, (retry_at if self._should_retry else 0.0, self._next_change_time)), default=0.0)
-                association = replace(association, status=status, updated=now, due=due)
+            association = replace(
+                association, error=message, failure_count=failure_count, is_sending=is_in_doubt, due_at=now
+            )
+            if association.change_count == planned.change_count:
+                due_at = min(
+                    filter(None, (retry_at if self._should_retry else 0.0, self._next_change_time)), default=0.0
+                )
+                association = replace(association, status=status, updated_at=now, due_at=due_at)
             store.put_association(tx, self._key, self._secret_id, association)
         await tx.commit()
         if isinstance(error, SystemUnreachable | SystemRejected):

@@ -69,7 +69,7 @@ async def _requeue_entries_from_future(store: SyncStore, key: str, now: float) -
     with store.view.transaction() as tx:
         for _, secret_id in store.list_queue(key, BATCH_SIZE, tx):
             association = store.get_association(key, secret_id, tx)
-            if association is not None and association.updated > now + STEP_SECONDS_MIN:
+            if association is not None and association.updated_at > now + STEP_SECONDS_MIN:
                 store.enqueue(tx, key, secret_id)
                 is_requeued = True
     if is_requeued:

@@ -113,7 +113,7 @@ class UsageQuery:
             "operation": key.operation,
             "path": key.path if key.kind is PathKind.EXACT else key.path + "*",
             "requests": total.requests,
-            "last_time": format_time(total.last),
+            "last_time": format_time(total.last_time),
         }
 
     def respond(self, **data: Any) -> Response:

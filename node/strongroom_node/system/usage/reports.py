@@ -69,7 +69,7 @@ class _Activity:
     tokens_created: int = 0
     live_tokens: int = 0
     live_secrets: int = 0
-    last: int = 0
+    last_time: int = 0
 
 
 def _get_activity(activities: defaultdict[Owner, _Activity], owner: Owner) -> _Activity:
@@ -79,7 +79,7 @@ def _get_activity(activities: defaultdict[Owner, _Activity], owner: Owner) -> _A
 def _add_activities(activities: defaultdict[Owner, _Activity], chunk: list[Counter]) -> None:
     for key, total in chunk:
         activity = _get_activity(activities, key.caller.owner)
-        activity.last = max(activity.last, total.last)
+        activity.last_time = max(activity.last_time, total.last_time)
         if key.operation == LOGIN:
             activity.logins += total.requests
         elif key.operation != WATCH:  # the request to sys/watch has its own counter
@@ -113,7 +113,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
         {
             **query.describe_caller(Caller(*owner)),
             **{name: getattr(activity, name) for name in _Activity.__slots__ if name != "last"},
-            "last_time": format_time(activity.last),
+            "last_time": format_time(activity.last_time),
         }
         async for owner, activity in iter_in_slices(engine, top_callers)
     ]

@@ -42,7 +42,7 @@ async def report_requests(engine: "SystemEngine", request: Request) -> Response:
         for key, total in chunk:
             if key.operation == WATCH or not is_selected(key.caller):  # the request to sys/watch has its own counter
                 continue
-            start = min(total.last // step * step, latest)  # another node's clock may be ahead
+            start = min(total.last_time // step * step, latest)  # another node's clock may be ahead
             totals[start, "logins" if key.operation == LOGIN else "requests"] += total.requests
             if not key.is_allowed:
                 totals[start, "denied"] += total.requests
