@@ -92,7 +92,7 @@ def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callabl
     except (BarrierUninitialized, FrameInvalid, StoreCorrupt) as error:
         raise VerificationFailed(FailureReason.CORRUPT, f"the snapshot cannot be unsealed: {error}") from error
     if not is_authenticated_by(root_key, contents.sums, contents.sealed):
-        message = "the snapshot has been tampered with: the MAC of its checksums is invalid"
+        message = "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
         raise VerificationFailed(FailureReason.MODIFIED, message)
 
 

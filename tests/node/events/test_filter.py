@@ -60,7 +60,7 @@ def test_arbitrary_filter_text_parses_or_raises_bad_request(text):
     ("text", "message"),
     [
         ("path == a", "unknown field 'path'"),
-        ("operation ==", "a value is missing"),
+        ("operation ==", "end of the expression, expected a value"),
         ("operation not == a", "unexpected operator"),
         ('operation == "a', "unterminated string"),
         ('operation == "\\w"', "invalid escape"),

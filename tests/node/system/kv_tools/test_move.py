@@ -87,8 +87,8 @@ async def test_source_and_target_paths_resolve_as_in_mv(node, team, source, targ
 @pytest.mark.parametrize(
     ("source", "target", "kind", "message"),
     [
-        ("secret/team/", "secret/team/", BadRequest, "both secret/team/"),
-        ("secret/team/", "secret/team/old/", BadRequest, "secret/team/old/db, is within secret/team/"),
+        ("secret/team/", "secret/team/", BadRequest, "must differ, but both are secret/team/"),
+        ("secret/team/", "secret/team/old/", BadRequest, "of secret/team/db is inside the source secret/team/"),
         ("secret/team/db", "secret/teammate", BadRequest, "secret/teammate already exists"),
         ("secret/team/", "secret/" + "x" * 440 + "/", BadRequest, "x/sub/api is too long"),
         ("secret/" + "x" * 600 + "/", "other/", BadRequest, "is too long"),
