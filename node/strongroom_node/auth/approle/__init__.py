@@ -15,5 +15,5 @@ ENGINE = EngineType(
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     periodic=tidy.delete_obsolete_secret_ids,
-    help="The role ID identifies the role and the secret ID proves it. The two can be delivered separately.",
+    help="The role ID identifies the role, and the secret ID is its credential. They can be delivered separately.",
 )

@@ -220,8 +220,8 @@ _CREATE_RESPONSE_FIELDS = {
 _LOOKUP_RESPONSE_FIELDS = {
     **_COMMON_RESPONSE_FIELDS,
     "metadata": Map("Metadata of the secret ID."),
-    "cidr_list": StringList("Networks from which the secret ID may log in."),
-    "token_bound_cidrs": StringList("Networks from which its tokens may be used."),
+    "cidr_list": StringList("CIDR blocks from which the secret ID may be used."),
+    "token_bound_cidrs": StringList("CIDR blocks from which issued tokens may be used."),
 }
 
 PATHS = (

@@ -59,7 +59,7 @@ async def tidy(engine: AppRoleEngine, request: Request) -> Response:  # noqa: AR
         if not await _sweep_page(engine):
             break
     return Response(
-        warnings=["Expired secret IDs were deleted. If there are very many, the rest are deleted in the background."],
+        warnings=["Expired secret IDs were deleted. Any that remain are deleted in the background."],
         status=202,
     )
 

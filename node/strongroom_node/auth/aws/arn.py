@@ -38,10 +38,10 @@ def parse_arn(arn: str) -> IAMPrincipal:
     parts = match["rest"].split("/")
     if match["kind"] == "assumed-role":
         if len(parts) != 2 or not all(parts):
-            raise ValueError("not the ARN of a session")
+            raise ValueError("not a valid assumed-role ARN")
         return IAMPrincipal(match["partition"], match["account"], "role", parts[0], parts[1])
     if not parts[-1]:
-        raise ValueError("the ARN has no name")
+        raise ValueError("missing the name of the user, role or instance profile")
     return IAMPrincipal(match["partition"], match["account"], match["kind"], parts[-1])
 
 

@@ -116,7 +116,7 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
         value, *extra_values = [values] if isinstance(values, str) else values or [""]
         is_valid_value = value.isascii() and value.isprintable() and len(value) <= INPUT_CHARACTERS_MAX
         if extra_values or not is_valid_value or name.lower() in headers:
-            raise BadRequest(f"iam_request_headers must have one plain value for each header: {name[:64]!r}")
+            raise BadRequest(f"iam_request_headers must have a single printable ASCII value per header: {name[:64]!r}")
         headers[name.lower()] = value
     return headers
 
@@ -128,7 +128,7 @@ def _check_server_id(headers: dict[str, str], signed_names: list[str], expected:
             'error validating X-Vault-AWS-IAM-Server-ID header: missing header "X-Vault-AWS-IAM-Server-ID"'
         )
     if headers[SERVER_ID_HEADER] != expected:
-        raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: it names another server")
+        raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: the value does not match")
     if SERVER_ID_HEADER not in signed_names:
         raise BadRequest("error validating X-Vault-AWS-IAM-Server-ID header: vault header wasn't signed")
 

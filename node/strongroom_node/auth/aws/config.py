@@ -76,7 +76,7 @@ def build_sts_role(before: STSRoleConfig | None, request: Request) -> STSRoleCon
 
 _CLIENT_FIELDS: Final[dict[str, Field]] = {
     "access_key": Text("Access key for AWS API calls. Default: the node's AWS credential chain."),
-    "secret_key": Text("Secret key that belongs to the access key.", secret=True),
+    "secret_key": Text("Secret access key for AWS API calls.", secret=True),
     "endpoint": Text("Custom EC2 endpoint."),
     "iam_endpoint": Text("Custom IAM endpoint."),
     "sts_endpoint": Text("STS endpoint that verifies callers' requests. Default: https://sts.amazonaws.com."),
@@ -84,7 +84,9 @@ _CLIENT_FIELDS: Final[dict[str, Field]] = {
     "use_sts_region_from_client": Bool("Send callers' requests to the STS of the region they were signed for."),
     "iam_server_id_header_value": Text("Value that callers must sign in the X-Vault-AWS-IAM-Server-ID header."),
     "allowed_sts_header_values": StringList("Additional headers that callers may sign."),
-    "max_retries": Int("Retries after throttling or a 5xx response, at most 5; -1 for 3.", default=-1),
+    "max_retries": Int(
+        "Maximum retries after throttling or a 5xx response, up to 5; -1 for the default of 3.", default=-1
+    ),
     **ENTERPRISE_FIELDS,
 }
 
@@ -123,7 +125,7 @@ PATHS = (
         "config/sts/{account_id}",
         fields={
             "account_id": Text("AWS account ID."),
-            "sts_role": Text("ARN of the role to assume for API calls about the account.", required=True),
+            "sts_role": Text("ARN of the role to assume for API calls in this account.", required=True),
             "external_id": Text("External ID for assuming the role."),
         },
         describe=msgspec.structs.asdict,

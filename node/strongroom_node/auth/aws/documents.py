@@ -64,7 +64,7 @@ def _check_certificate_count(
     tx: Transaction, _name: str, before: AWSCertificate | None, _after: AWSCertificate | None
 ) -> None:
     if before is None and len(CERTIFICATES.names(tx)) >= CERTIFICATES_MAX:
-        raise BadRequest(f"more than {CERTIFICATES_MAX} certificates")
+        raise BadRequest(f"at most {CERTIFICATES_MAX} certificates can be registered")
 
 
 CERTIFICATES: Final = Records("certificate/", AWSCertificate, field="cert_name", on_change=_check_certificate_count)
@@ -84,7 +84,7 @@ class IdentityDocument(msgspec.Struct, frozen=True, rename="camel"):
         """Validate the values. AWS signs only valid ones, but they are used in URLs and paths."""
         is_valid = re.fullmatch(r"i-[0-9a-f]{8,32}", self.instance_id) and re.fullmatch(r"[a-z0-9-]{1,32}", self.region)
         if not is_valid or re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", self.pending_time) is None:
-            raise ValueError("not an identity document")
+            raise ValueError("invalid instance identity document")
 
 
 def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> IdentityDocument:
@@ -97,7 +97,7 @@ def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> I
     except Base64Invalid as error:
         raise BadRequest("failed to base64 decode the instance identity document or its signature") from error
     if bool(decoded_fields[PKCS7]) == bool(decoded_fields[DETACHED_SIGNATURE] and decoded_fields["signature"]):
-        raise BadRequest("either pkcs7, or identity with its signature, needs to be provided")
+        raise BadRequest("provide either pkcs7, or both identity and signature")
     try:
         if decoded_fields[PKCS7]:
             return msgspec.json.decode(

@@ -192,7 +192,7 @@ def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
     default_config = _build_default_tidy_settings(list_name)
-    description, paths = "instances that logged in" if list_name == ACCESS_LIST else "denied role tags", []
+    description, paths = "identity access list entries" if list_name == ACCESS_LIST else "denied role tags", []
     title = "Identity access list" if list_name == ACCESS_LIST else "Role tag deny list"
     for name in (list_name, _OLD_NAMES[list_name]):
         is_old_name = name != list_name
@@ -229,7 +229,7 @@ def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[
                 decide=lambda before, request: apply_request_fields(before or default_config, request),
                 delete=TIDY[list_name].delete,
                 help="Configure the periodic deletion of expired entries.",
-                title=f"Tidying of the {title.lower()}",
+                title=f"{title} tidy settings",
                 unlisted=is_old_name,
             ),
             Path(

@@ -35,7 +35,7 @@ class _ASN1Node:
     def get_child(self, index: int, tag: int = _SEQUENCE) -> "_ASN1Node":
         """Return the child at this index. Raise ValueError if it is missing or has a different tag."""
         if index >= len(self.children) or self.children[index].tag != tag:
-            raise ValueError("unexpected structure")
+            raise ValueError("unexpected ASN.1 structure")
         return self.children[index]
 
     def read_octets(self) -> bytes:
@@ -50,7 +50,7 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
     """
     content_info = _parse_value(data, 0, 0)[0]
     if not content_info.children or content_info.children[0].value != _SIGNED_DATA:
-        raise ValueError("not signed data")
+        raise ValueError("the content type is not PKCS #7 SignedData")
     signed = content_info.get_child(1, _CONTEXT_0).get_child(0)
     content = signed.get_child(2).get_child(1, _CONTEXT_0).read_octets()
     signers = signed.children[-1]
@@ -59,7 +59,7 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
     signer = signers.get_child(0)
     algorithm = _HASHES.get(signer.get_child(2).children[0].value if signer.get_child(2).children else b"")
     if algorithm is None:
-        raise ValueError("unknown hash")
+        raise ValueError("unsupported digest algorithm")
     signed_bytes, signature = content, signer.children[-1]
     if signer.children[3].tag == _CONTEXT_0:
         signed_bytes = _verify_attributes(signer.children[3], content, algorithm)
@@ -102,7 +102,7 @@ def _verify_attributes(attributes: _ASN1Node, content: bytes, algorithm: hashes.
 def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
     """Parse the value at `start`. Return it and the offset of the next value. Each byte is read once."""
     if depth > DEPTH_MAX or start + 2 > len(data):
-        raise ValueError("the data is truncated or nested too deeply")
+        raise ValueError("the ASN.1 data is truncated or nested too deeply")
     tag, length, offset = data[start], data[start + 1], start + 2
     end = None
     if length != 0x80:  # 0x80 is the indefinite length form
@@ -111,7 +111,7 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
             length, offset = int.from_bytes(data[offset : offset + size]), offset + size
         end = offset + length
         if end > len(data):
-            raise ValueError("the value is truncated")
+            raise ValueError("an ASN.1 value is truncated")
         if not tag & 0x20:
             return _ASN1Node(tag, data[offset:end], (), data[start:end]), end
     children: list[_ASN1Node] = []
@@ -119,6 +119,6 @@ def _parse_value(data: bytes, start: int, depth: int) -> tuple[_ASN1Node, int]:
         child, offset = _parse_value(data, offset, depth + 1)
         children.append(child)
         if end is not None and offset > end:
-            raise ValueError("a value extends beyond its container")
+            raise ValueError("an ASN.1 value extends beyond its parent")
     next_offset = offset + 2 if end is None else offset
     return _ASN1Node(tag, b"", tuple(children), data[start:next_offset]), next_offset

@@ -121,7 +121,7 @@ def validate_role(role: Role) -> None:
         ),
         (
             infers_entity != bool(_REGION.fullmatch(role.inferred_aws_region)),
-            "inferred_aws_region requires inferred_entity_type",
+            "inferred_entity_type and a valid inferred_aws_region must be set together",
         ),
         (
             configured_bounds and not (is_ec2 or infers_entity),
@@ -129,10 +129,10 @@ def validate_role(role: Role) -> None:
         ),
         (role.principals and is_ec2, "specified bound_iam_principal_arn but not allowing iam auth_type"),
         (not configured_bounds and not role.principals, "at least one bound parameter should be specified on the role"),
-        (len(role.principals) > PRINCIPALS_MAX, f"more than {PRINCIPALS_MAX} bound_iam_principal_arn"),
+        (len(role.principals) > PRINCIPALS_MAX, f"bound_iam_principal_arn can have at most {PRINCIPALS_MAX} ARNs"),
         (
             not is_ec2 and (allows_migration or is_single_login or role.role_tag),
-            "reauthentication, migration and role_tag are for ec2 only",
+            "disallow_reauthentication, allow_instance_migration and role_tag require the ec2 auth_type",
         ),
         (
             allows_migration and is_single_login,
@@ -154,7 +154,9 @@ PATHS = (
         "role/{role}",
         fields={
             "role": Name("Name of the role."),
-            "auth_type": Text("iam or ec2; it cannot be changed.", default=IAM, options=("iam", "ec2"), common=True),
+            "auth_type": Text(
+                "Authentication type: iam or ec2. Cannot be changed.", default=IAM, options=("iam", "ec2"), common=True
+            ),
             "bound_iam_principal_arn": StringList(
                 "ARNs of users and roles that may log in; a trailing * is a wildcard.", common=True
             ),

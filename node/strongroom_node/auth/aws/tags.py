@@ -75,7 +75,7 @@ def verify_instance_tag(engine: AWSAuthEngine, name: str, role: Role, value: str
     except ValueError as error:
         raise PermissionDenied(str(error)) from error
     if tag.role != name.lower() or tag.instance_id not in {"", instance_id}:
-        raise PermissionDenied("role tag is for another role or instance")
+        raise PermissionDenied("role tag was created for a different role or instance")
     if load_entry(engine.view, DENY_LIST, value) is not None:
         raise PermissionDenied("role tag is deny listed")
     if not set(tag.policies or ()) <= {*role.token.policies, "default"}:
@@ -141,7 +141,7 @@ PATHS = (
             "disallow_reauthentication": Bool("Allow only one login for the instance."),
         },
         update=create_tag,
-        help="Create a role tag, which restricts what an instance gets from its role.",
+        help="Create a role tag, which further restricts a role for an instance.",
         title="Create a role tag",
         offered_if=({"role_tag": True},),
     ),

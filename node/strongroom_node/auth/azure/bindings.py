@@ -48,7 +48,7 @@ class ClaimedResource(NamedTuple):
             raise BadRequest("invalid subscription id: it must be a GUID")
         for field in ("resource_group_name", "vm_name", "vmss_name"):
             if (name := getattr(self, field)) and not _NAME.fullmatch(name):
-                raise BadRequest(f"invalid {field}: Azure does not allow this name")
+                raise BadRequest(f"invalid {field}: not a valid Azure resource name")
 
     def build_id(self, kind: str, name: str) -> str:
         """Return the ID of a resource in the claimed resource group."""

@@ -35,7 +35,7 @@ async def _write_config(engine: AzureAuthEngine, request: Request) -> Response |
 
     def validate(config: Config) -> None:
         if config.max_retries > RETRIES_MAX:
-            raise BadRequest(f"max_retries is at most {RETRIES_MAX}")
+            raise BadRequest(f"max_retries must be at most {RETRIES_MAX}")
         engine.get_credentials(config)
         engine.require_setting(config, "resource")
 
@@ -48,9 +48,9 @@ PATHS = CONFIG.paths(
     fields={
         **CONFIG_FIELDS,
         "resource": Text("Audience that tokens must have, such as https://management.azure.com/.", common=True),
-        "max_retries": Int("How often a throttled or failed call to Azure is retried.", default=3),
+        "max_retries": Int("Maximum number of retries of a throttled or failed Azure API call.", default=3),
         "retry_delay": _Delay("Delay before the first retry. It doubles with each retry.", default=4),
-        "max_retry_delay": _Delay("Longest delay before a retry.", default=60),
+        "max_retry_delay": _Delay("Maximum delay between retries.", default=60),
     },
     describe=_describe_config,
     write=_write_config,

@@ -192,4 +192,4 @@ def _convert(document: Any, kind: type[T]) -> T:
     try:
         return msgspec.convert(document, kind)
     except msgspec.ValidationError as error:
-        raise UpstreamFailed(f"Azure's description of a resource has an unexpected shape: {error}") from None
+        raise UpstreamFailed(f"failed to parse the resource metadata from Azure: {error}") from None

@@ -16,9 +16,9 @@ OCSP_CACHE_MAX: Final = 100_000
 _FIELDS: Final[dict[str, Field]] = {
     "disable_binding": Bool("Allow token renewal without the certificate that was used to log in."),
     "enable_identity_alias_metadata": Bool("Store the certificate's metadata with the caller's alias."),
-    "ocsp_cache_size": Int("Number of cached OCSP responses; 0 for 100."),
+    "ocsp_cache_size": Int("Maximum number of cached OCSP responses; 0 for the default of 100."),
     "enable_metadata_on_failures": Ignored("a failed login returns no certificate metadata."),
-    "role_cache_size": Ignored("the role cache needs no tuning.", default=200),
+    "role_cache_size": Ignored("the role cache size is not configurable.", default=200),
 }
 
 

@@ -171,7 +171,7 @@ def _reject_partial_crl(crl: x509.CertificateRevocationList) -> None:
                 raise BadRequest("delta CRLs are not supported: provide the complete CRL")
             case x509.IssuingDistributionPoint() as point:
                 if point.indirect_crl or point.only_some_reasons:
-                    raise BadRequest("this CRL is indirect or covers only some reasons: provide the complete CRL")
+                    raise BadRequest("indirect CRLs and onlySomeReasons are not supported: provide the complete CRL")
             case _:
                 _reject_unknown_critical(extension, _CRL_EXTENSIONS)
     for entry in crl:

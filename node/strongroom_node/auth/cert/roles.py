@@ -30,12 +30,14 @@ _FIELDS: Final[dict[str, Field]] = {
     "required_extensions": StringList("Required extensions, as oid:pattern or hex:oid:pattern."),
     "allowed_metadata_extensions": StringList("OIDs of extensions to add to the token's metadata."),
     "ocsp_enabled": Bool("Check the certificate's revocation status with OCSP."),
-    "ocsp_fail_open": Bool("Allow logins while no OCSP server responds."),
+    "ocsp_fail_open": Bool("Allow logins if no OCSP server responds."),
     "ocsp_query_all_servers": Bool("Query all OCSP servers, and require that they agree."),
     "ocsp_servers_override": StringList("URLs of OCSP servers to use instead of those in the certificate."),
     "ocsp_ca_certificates": Text("Additional certificates that may sign OCSP responses, in PEM.", syntax="file"),
-    "ocsp_max_retries": Int("How often a failed OCSP request is retried, within 5 seconds for each server."),
-    "ocsp_this_update_max_age": Duration("Reject an OCSP response whose thisUpdate is older than this; 0 for any age."),
+    "ocsp_max_retries": Int("Maximum retries of a failed OCSP request, within a 5-second timeout per server."),
+    "ocsp_this_update_max_age": Duration(
+        "Reject an OCSP response whose thisUpdate is older than this; 0 for no limit."
+    ),
     "lease": Duration("Use token_ttl.", deprecated=True),
 }
 
@@ -69,7 +71,7 @@ def _parse_certificates(pem: str, error_message: str) -> tuple[x509.Certificate,
     except ValueError:
         raise BadRequest(error_message) from None
     if len(certificates) > CERTIFICATES_MAX:
-        raise BadRequest(f"more than {CERTIFICATES_MAX} certificates")
+        raise BadRequest(f"a PEM bundle can contain at most {CERTIFICATES_MAX} certificates")
     return certificates
 
 

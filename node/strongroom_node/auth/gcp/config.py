@@ -20,9 +20,9 @@ _GOOGLE_ORIGIN: Final = re.compile(r"https://([a-z0-9-]+\.)+googleapis\.com(:443
 """Includes the names for Private Google Access and Private Service Connect. A path could select another API."""
 _KEY_FIELDS: Final = {
     "client_email": Text("Service account of the configured key."),
-    "client_id": Text("Unique ID of that account."),
+    "client_id": Text("Unique ID of the key's service account."),
     "private_key_id": Text("ID of the configured key."),
-    "project_id": Text("Project of that account."),
+    "project_id": Text("Project of the key's service account."),
 }
 
 

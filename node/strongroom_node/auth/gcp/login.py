@@ -48,7 +48,7 @@ async def _authorize(engine: GCPAuthEngine, role: Role, subject: TokenSubject) -
             project = account.project_id
             bindings.check_project(role, project)
         if subject.account not in {account.email, account.unique_id}:
-            raise BadRequest(f"service account {account.email} has been deleted and created again")
+            raise BadRequest(f"service account {account.email} has been deleted and recreated")
         bindings.check_account(role, account)
         return account, await lookups.fetch_group_aliases(engine, project) if role.add_group_aliases else []
     except CloudError as error:

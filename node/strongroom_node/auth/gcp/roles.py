@@ -134,7 +134,7 @@ def validate_role(role: Role) -> Role:
     if role.bound_instance_groups and not (role.bound_zones or role.bound_regions):
         raise BadRequest("region or zone information must be specified if an instance group is given")
     if len(role.bound_labels) > LABELS_MAX:
-        raise BadRequest(f"an instance has at most {LABELS_MAX} labels, so none could match more bound_labels")
+        raise BadRequest(f"bound_labels can have at most {LABELS_MAX} labels, which is the limit for an instance")
     return role
 
 
@@ -172,12 +172,14 @@ _FIELDS: Final[dict[str, Field]] = {
     "bound_service_accounts": StringList('Emails or IDs of the accounts that may log in; "*" for all.', common=True),
     "bound_projects": StringList("Projects whose accounts or instances may log in.", common=True),
     "add_group_aliases": Bool("Add group aliases for the caller's project, folders and organization."),
-    "max_jwt_exp": Duration("iam: the longest remaining lifetime of a JWT; 15 minutes by default, at most an hour."),
-    "allow_gce_inference": Bool("iam: also accept the identity token of an instance. The default is true."),
-    "bound_zones": StringList("gce: zones of the instances that may log in."),
-    "bound_regions": StringList("gce: regions of the instances that may log in, unless zones are bound."),
-    "bound_instance_groups": StringList("gce: groups, of which one must contain the instance.", max_items=GROUPS_MAX),
-    "bound_labels": _Labels("gce: labels that the instance must have, as key:value.", max_items=LABELS_MAX),
+    "max_jwt_exp": Duration("iam roles: maximum time until a JWT expires; 15 minutes by default, at most 1 hour."),
+    "allow_gce_inference": Bool("iam roles: also accept GCE instance identity tokens. Default: true."),
+    "bound_zones": StringList("gce roles: zones of the instances that may log in."),
+    "bound_regions": StringList("gce roles: regions of the instances that may log in. Ignored if bound_zones is set."),
+    "bound_instance_groups": StringList(
+        "gce roles: instance groups; the instance must belong to at least one.", max_items=GROUPS_MAX
+    ),
+    "bound_labels": _Labels("gce roles: labels that the instance must have, as key:value.", max_items=LABELS_MAX),
     **{old_name: StringList(f"Use {name}.", deprecated=True) for old_name, name in _DEPRECATED_NAMES.items()},
     **TOKEN_FIELDS,
     **{name: REPLACED_FIELDS[name] for name in ("policies", "ttl", "max_ttl", "period")},

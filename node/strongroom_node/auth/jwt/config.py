@@ -103,7 +103,7 @@ def _check_key_source(config: Config) -> None:
     if config.jwks_pairs and config.jwks_ca_pem:
         raise BadRequest("CA PEMs must be provided as part of the 'jwks_pairs' when using multiple JWKS URLs")
     if len(config.jwt_validation_pubkeys) > PUBLIC_KEYS_MAX:
-        raise BadRequest(f"more than {PUBLIC_KEYS_MAX} public keys")
+        raise BadRequest(f"jwt_validation_pubkeys can have at most {PUBLIC_KEYS_MAX} keys")
     for text in config.jwt_validation_pubkeys:
         try:
             load_pem_key(text)
@@ -155,7 +155,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "bound_issuer": Text("The iss claim that tokens must have."),
     "default_role": Text("Role to use if a login specifies none.", common=True, of="role"),
     "jwks_ca_pem": Text("CA certificates for jwks_url, in PEM. Default: the system's.", syntax="file"),
-    "jwks_pairs": _JWKSPairs("Several key sets, each with jwks_url and jwks_ca_pem.", max_items=JWKS_PAIRS_MAX),
+    "jwks_pairs": _JWKSPairs("List of JWKS endpoints, each with jwks_url and jwks_ca_pem.", max_items=JWKS_PAIRS_MAX),
     "jwks_url": Text("URL of the JWKS with the signing keys."),
     "jwt_supported_algs": StringList(
         "Allowed signing algorithms. Default: RS256 for oidc, all asymmetric ones for jwt."
@@ -170,7 +170,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "oidc_discovery_url": Text("The provider's issuer URL, without /.well-known.", common=True),
     "oidc_response_mode": Text("OAuth response mode: query or form_post.", options=("query", "form_post")),
     "oidc_response_types": StringList("OAuth response types: code, id_token or both."),
-    "provider_config": Map("Settings of one provider: provider is azure, gsuite, ibmisam or secureauth."),
+    "provider_config": Map("Provider-specific settings. Set provider to azure, gsuite, ibmisam or secureauth."),
     "unsupported_critical_cert_extensions": Ignored("OpenSSL rejects a certificate with an unknown critical extension"),
 }
 

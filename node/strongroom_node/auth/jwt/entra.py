@@ -83,7 +83,7 @@ def _build_user_url(claims: Claims, *, is_callers_token: bool) -> str:
         return f"{graph_url}/v1.0/me/getMemberObjects"
     object_id = claims.get("oid")
     if not isinstance(object_id, str) or not object_id:
-        raise WebFailed('the token has no "oid" claim that names the user in Microsoft Graph')
+        raise WebFailed('the token has no "oid" claim to identify the user in Microsoft Graph')
     return f"{graph_url}/v1.0/users/{quote(object_id, safe='')}/getMemberObjects"
 
 

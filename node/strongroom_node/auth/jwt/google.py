@@ -88,7 +88,7 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
         source = os.environ.get("GOOGLE_APPLICATION_CREDENTIALS", "")
     if not source:
         raise ValueError(
-            "gsuite_service_account is needed: impersonate_principal and GCE credentials are not supported"
+            "gsuite_service_account is required: impersonate_principal and GCE credentials are not supported"
         )
     try:
         key_file = msgspec.json.decode(
@@ -131,7 +131,7 @@ class GoogleDirectory:
                 if settings.fetch_groups and role.groups_claim:
                     claims = with_claim(claims, role.groups_claim, await self._list_groups(user))
         except TimeoutError:
-            raise WebFailed(f"Google's directory took more than {LOOKUP_TIMEOUT_SECONDS:.0f} seconds") from None
+            raise WebFailed(f"the Google directory lookup timed out after {LOOKUP_TIMEOUT_SECONDS:.0f}s") from None
         return claims
 
     async def _list_groups(self, user: str) -> list[str]:
@@ -150,7 +150,7 @@ class GoogleDirectory:
                 groups[group.email] = None
             if not queries:
                 return list(groups)
-        raise WebFailed(f"the groups need more than {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth")
+        raise WebFailed(f"the group lookup exceeded {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth")
 
     async def _get(self, path: str, response_type: type[T], **query: str) -> T:
         url = f"{DIRECTORY_URL}/{path}?{urlencode({name: value for name, value in query.items() if value})}"

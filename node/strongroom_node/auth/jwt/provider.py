@@ -114,11 +114,11 @@ class ProviderClient:
         try:
             device = msgspec.convert(document, DeviceAuthorization, strict=False)
         except msgspec.ValidationError:
-            raise WebFailed("the response is not a device authorization") from None
+            raise WebFailed("invalid device authorization response") from None
         # Clients print the URL and the user code to a terminal, and open the URL.
         is_safe = device.url.startswith(("https://", "http://")) and (device.url + device.user_code).isprintable()
         if not is_safe or len(device.device_code.encode()) > DEVICE_CODE_BYTES_MAX:
-            raise WebFailed("the device authorization has an invalid address or code")
+            raise WebFailed("the device authorization response has an invalid verification URI or code")
         return device
 
     async def poll_device(self, metadata: DiscoveryDocument, device_code: str) -> dict[str, Any]:

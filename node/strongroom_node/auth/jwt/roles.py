@@ -22,28 +22,32 @@ VERBOSE_LOGGING_WARNING: Final = (
 _CALLBACK_MODE_FORMAT: Final = 4
 """An older node ignores `callback_mode`, and drops it when it updates the role."""
 
-_LEEWAY_HELP: Final = "Seconds for which a token is valid {}; 0 for 150, negative for none."
+_LEEWAY_HELP: Final = "How long a token is valid {}; 0 for 150 seconds, negative for no leeway."
 _FIELDS: Final[dict[str, Field]] = {
     "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port.", common=True),
     "bound_audiences": StringList("Allowed values of the aud claim; at least one must match.", common=True),
     "bound_claims": Map("Claims, by name or JSON pointer, and the value or list of values that each must have."),
     "bound_claims_type": Text(
-        "string, or glob to treat * in the values as a wildcard.", default="string", options=("string", "glob")
+        "How bound_claims match: string for exact values, or glob to treat * as a wildcard.",
+        default="string",
+        options=("string", "glob"),
     ),
     "bound_subject": Text("Required value of the sub claim."),
     "callback_mode": Text(
-        "client, direct or device. A write that omits this field resets it to client.",
+        "OIDC callback mode: client, direct or device. A write that omits this field resets it to client.",
         options=("client", "direct", "device"),
     ),
     "claim_mappings": KeyValue("Map from claims to the metadata keys that they are copied to."),
     "clock_skew_leeway": SignedDuration("Allowed clock skew; 0 for 60 seconds, negative for none."),
-    "expiration_leeway": SignedDuration(_LEEWAY_HELP.format("after its start if it has no exp claim")),
+    "expiration_leeway": SignedDuration(_LEEWAY_HELP.format("after its nbf or iat time if it has no exp claim")),
     "groups_claim": Text("The claim with the names of the user's groups."),
     "max_age": Duration("Maximum time since the user authenticated with the provider; 0 for no limit."),
-    "not_before_leeway": SignedDuration(_LEEWAY_HELP.format("before its expiry if it has no start time")),
+    "not_before_leeway": SignedDuration(_LEEWAY_HELP.format("before its exp time if it has no nbf or iat claim")),
     "oidc_disable_confirmation": Bool("Skip the confirmation page of the direct mode. Reset if a write omits it."),
     "oidc_scopes": StringList("Scopes to request in addition to openid."),
-    "poll_interval": Int("Seconds between the polls of a direct or device login; 0 for the provider's, or 5."),
+    "poll_interval": Int(
+        "Polling interval of direct and device logins, in seconds; 0 for the provider's interval, or 5."
+    ),
     "user_claim": Text("The claim that identifies the user.", common=True),
     "user_claim_json_pointer": Bool("Whether user_claim is a JSON pointer."),
     "verbose_oidc_logging": Bool("Log the names of received claims at debug level."),
@@ -105,7 +109,7 @@ def _check_callback(role: Role) -> None:
         raise BadRequest("invalid 'callback_mode': must be client, direct or device")
     if not 0 <= role.poll_interval < STATE_TTL_SECONDS:
         raise BadRequest(
-            f"'poll_interval' must be from 0 to {STATE_TTL_SECONDS - 1} seconds, after which a login expires"
+            f"'poll_interval' must be between 0 and {STATE_TTL_SECONDS - 1} seconds (less than the login timeout)"
         )
 
 
@@ -129,7 +133,9 @@ PATHS = ROLES.paths(
     fields={
         "name": Name("Name of the role; not case-sensitive."),
         "role_type": Text(
-            "jwt or oidc. A write that omits this field resets it to oidc.", options=("oidc", "jwt"), common=True
+            "Type of the role: jwt or oidc. A write that omits this field resets it to oidc.",
+            options=("oidc", "jwt"),
+            common=True,
         ),
         **_FIELDS,
         **TOKEN_FIELDS,

@@ -13,7 +13,7 @@ from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_clien
 from strongroom_node.sdk.namespace import Namespace
 
 T = TypeVar("T")
-_CALLER_TOKEN_SOURCE: Final = "the token that logs in"
+_CALLER_TOKEN_SOURCE: Final = "the login JWT"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 
@@ -37,9 +37,9 @@ async def _call(cluster: KubernetesClient, method: str, path: str, permission: s
     response = await _send(cluster, method, path, body)
     is_caller = cluster.bearer_source == _CALLER_TOKEN_SOURCE
     if response.status == 401:
-        raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejects {cluster.bearer_source}")
+        raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejected {cluster.bearer_source}")
     if response.status == 403:
-        message = f"the Kubernetes API denies {permission} to {cluster.bearer_source}"
+        message = f"the Kubernetes API denied {permission} to {cluster.bearer_source}"
         raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
     if response.status not in {200, 201}:
         raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")

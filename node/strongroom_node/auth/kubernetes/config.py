@@ -34,7 +34,7 @@ def build_config(_before: Config | None, request: Request) -> Config:
         raise BadRequest("no host provided")
     build_base_url(host)
     if len(pem_keys) > PEM_KEYS_MAX:
-        raise BadRequest(f"more than {PEM_KEYS_MAX} pem_keys")
+        raise BadRequest(f"pem_keys can have at most {PEM_KEYS_MAX} keys")
     for pem in pem_keys:
         try:
             load_public_key(pem)
@@ -57,10 +57,12 @@ PATHS = CONFIG.paths(
     fields={
         "kubernetes_host": Text("Host, host:port or URL of the cluster's API.", required=True),
         "kubernetes_ca_cert": Text(
-            "CA certificates of the API, in PEM. Default: the pod's CA, else the system's.", common=True, syntax="file"
+            "CA certificates of the API, in PEM. Default: the local pod's CA, or the system CAs.",
+            common=True,
+            syntax="file",
         ),
         "token_reviewer_jwt": Text(
-            "Token for the TokenReview API. Default: the pod's own, else the token of the login.", secret=True
+            "Token for the TokenReview API. Default: the local pod's token, or the login JWT.", secret=True
         ),
         "pem_keys": StringList("Public keys or certificates in PEM; one of them must have signed a token."),
         "issuer": Text("Issuer that tokens must have.", deprecated=True),

@@ -41,7 +41,7 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
         raise PermissionDenied
     config = engine.get_config()
     if config is None:
-        raise BadRequest("could not load backend configuration: write it first")
+        raise BadRequest("could not load backend configuration: the auth method is not configured")
     account = validate_token(token, role, config, engine.system.now())
     cluster = connect(config, token, engine.system.namespace)
     await review_token(cluster, token, account, role.audience)
@@ -102,7 +102,7 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the role no longer exists")
     config = engine.get_config()
     if config is None:
-        raise BadRequest("could not load backend configuration: write it first")
+        raise BadRequest("could not load backend configuration: the auth method is not configured")
     token = str(request.secret_data.get(_JWT_KEY, ""))
     try:
         async with asyncio.timeout(RENEWAL_CHECK_TIMEOUT_SECONDS):

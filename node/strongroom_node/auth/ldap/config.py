@@ -22,7 +22,7 @@ _METHOD_FIELDS: Final[dict[str, Field]] = {
         "How `config/rotate-root` changes the password: openldap, or ad for Active Directory.",
         options=("openldap", "ad", "racf"),
     ),
-    "enable_samaccountname_login": Bool("Match sAMAccountName when `upndomain` is set. This is always done."),
+    "enable_samaccountname_login": Bool("Match sAMAccountName when `upndomain` is set. Always enabled."),
 }
 
 
@@ -66,5 +66,5 @@ PATHS = CONFIG.paths(
     write=write,
     response_fields=SCHEDULED_ROTATION_FIELDS,
     help="Configure the LDAP connection and the token parameters.",
-    topics={"Finding users": "user* discoverdn upndomain enable_sam* case_*", "Finding groups": "*group*"},
+    topics={"User search": "user* discoverdn upndomain enable_sam* case_*", "Group search": "*group*"},
 )

@@ -65,7 +65,7 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
     except DirectoryFailed as error:
         reason = describe_result(error, new_password) if isinstance(error, DirectoryErrorResult) else error
         raise BadRequest(
-            f"the rotation failed; if the password may have changed, both passwords are stored: {reason}"
+            f"failed to rotate the password (if the outcome is unknown, both passwords remain stored): {reason}"
         ) from None
     await _store_passwords(engine, current_password, new_password, "")
 
@@ -79,7 +79,7 @@ async def _bind_and_find_account(connection: Connection, config: Config) -> tupl
     password = await bind_search_account(connection, config, try_pending_password_first=True)
     dns = None if "=" in account else await find_domain_accounts(connection, account)
     if dns is not None and len(dns) != 1:
-        raise BadRequest(f'the domain has no single entry that binds as "{account}"; set binddn to the account\'s DN')
+        raise BadRequest(f'no unique entry in the domain matches "{account}"; set binddn to the account\'s DN')
     return password, dns[0] if dns else account
 
 

@@ -110,7 +110,7 @@ class OktaAPI:
                 return names
             url = link[1]
             if not url.startswith(origin + "/"):
-                raise UpstreamFailed("Okta links the next page of groups to another host")
+                raise UpstreamFailed("Okta returned a pagination link to a different host")
         raise UpstreamFailed("Okta's list of groups has too many pages")
 
     async def _send_request(self, method: str, url: str, body: Any = None) -> WebResponse:

@@ -13,14 +13,14 @@ _HOSTNAME: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
 
 _FIELDS: Final = {
     "org_name": Text("Name of the organization: the first part of its hostname.", common=True),
-    "base_url": Text("Rest of the hostname. Default: okta.com.", common=True),
+    "base_url": Text("Base domain of the Okta API. Default: okta.com.", common=True),
     "api_token": Text(
         "API token that may read users' groups. Without it, only local groups apply.", secret=True, common=True
     ),
-    "bypass_okta_mfa": Bool("Whether a correct password is enough, even if Okta requires a second factor."),
-    "organization": Text("Former name of org_name."),
-    "token": Text("Former name of api_token.", secret=True),
-    "production": Bool("Predecessor of base_url; false selects oktapreview.com."),
+    "bypass_okta_mfa": Bool("Skip MFA and accept the password alone, even if Okta requires a second factor."),
+    "organization": Text("Deprecated alias of org_name."),
+    "token": Text("Deprecated alias of api_token.", secret=True),
+    "production": Bool("Deprecated in favor of base_url; false selects oktapreview.com."),
     **{name: REPLACED_FIELDS[name] for name in ("ttl", "max_ttl")},
 }
 
@@ -44,7 +44,7 @@ def update_config(stored: Config | None, request: Request) -> Config:
     if not (config.api_token.isascii() and config.api_token.isprintable()):
         raise BadRequest("api_token must be one line of ASCII text")
     if config.api_token and config.origin != before.origin and not fields.keys() & {"api_token", "token"}:
-        raise BadRequest("provide api_token too, because the stored one is never sent to another host")
+        raise BadRequest("api_token must be provided again when the Okta host changes")
     return replace(config, production=None) if config.base_url else config
 
 

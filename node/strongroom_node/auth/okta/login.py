@@ -83,7 +83,7 @@ async def renew(engine: OktaEngine, request: Request) -> Response | None:
 @contextmanager
 def _limit_concurrent_logins(engine: OktaEngine) -> Iterator[None]:
     if engine.logins_in_flight >= LOGINS_IN_FLIGHT_MAX:
-        raise Unavailable("too many logins are waiting for Okta; retry later")
+        raise Unavailable("too many concurrent Okta logins; retry later")
     engine.logins_in_flight += 1
     try:
         yield
@@ -144,7 +144,7 @@ async def _build_login(
     """
     account = transaction.details.user
     if not account.id:
-        raise UpstreamFailed("Okta's response names no user")
+        raise UpstreamFailed("Okta's response has no user ID")
     okta_groups = await OktaAPI(engine.client, config).list_groups(account.id) if config.api_token else []
     require_unchanged(config, engine.get_config())
     full_name = account.profile.login or username
@@ -185,7 +185,7 @@ PATHS = (
             "password": Text("Password of the user.", secret=True),
             "totp": Text("TOTP code. Without one, Okta sends a push notification.", secret=True),
             "provider": Text("Provider of the second factor, such as OKTA or GOOGLE."),
-            "nonce": Text("Random string with which the client reads a number challenge from verify."),
+            "nonce": Text("Random string that the client uses to fetch the number challenge from verify/:nonce."),
         },
         update=_log_in,
         unauthenticated=True,

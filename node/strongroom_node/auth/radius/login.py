@@ -66,7 +66,7 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
     """
     config = _require_config(engine)
     if engine.logins_in_flight >= LOGINS_IN_FLIGHT_MAX:
-        raise Unavailable("too many logins are waiting for the server; try again later")
+        raise Unavailable("too many concurrent RADIUS logins; retry later")
     engine.logins_in_flight += 1
     try:
         if not is_plain(username) or not await is_password_accepted(config, username, password):
@@ -99,7 +99,7 @@ PATHS = (
     Path("login", fields=_FIELDS, update=login, unauthenticated=True, help="Log in with a username and password."),
     Path(
         "login/{urlusername+}",
-        fields={**_FIELDS, "urlusername": Text("Name of the user, unless the body has one.")},
+        fields={**_FIELDS, "urlusername": Text("Name of the user. A username in the request body takes precedence.")},
         update=login,
         unauthenticated=True,
         help="Log in with a username and password.",

@@ -119,7 +119,7 @@ def test_sts_endpoint_is_chosen_by_the_mount_config():
 def test_server_id_header_must_be_signed_and_match():
     client = ClientConfig(iam_server_id_header_value="prod.test")
     assert "missing header" in expect_rejection(sign_login_request(ANYBODY), client)
-    assert "another server" in expect_rejection(sign_login_request(ANYBODY, **{ID: "dev.test"}), client)
+    assert "the value does not match" in expect_rejection(sign_login_request(ANYBODY, **{ID: "dev.test"}), client)
     signed = sign_login_request(ANYBODY)
     assert "wasn't signed" in expect_rejection(
         signed, client, iam_request_headers={**decode_headers(signed), ID: "prod.test"}
@@ -130,7 +130,7 @@ def test_server_id_header_must_be_signed_and_match():
         {**headers, ID: ["dev.test", "prod.test"]},
         {**headers, ID: "prod.test\r\nX: y"},
     ):
-        assert "one plain value" in expect_rejection(signed, client, iam_request_headers=smuggled)
+        assert "single printable ASCII value" in expect_rejection(signed, client, iam_request_headers=smuggled)
 
 
 def test_unlisted_signed_header_is_rejected():

@@ -134,8 +134,8 @@ async def test_forged_or_invalid_identity_document_is_rejected(ec2, instance):
         ec2, sign_pkcs7(build_document(instance, accountId="999999999999")), "not running in the account"
     )
     for fields, message in (
-        ({**good, **sign_detached(build_document(instance))}, "either pkcs7"),
-        ({"identity": "e30="}, "either pkcs7"),
+        ({**good, **sign_detached(build_document(instance))}, "provide either pkcs7"),
+        ({"identity": "e30="}, "provide either pkcs7"),
         ({**good, "iam_request_url": "x"}, "both ec2 and iam"),
         ({**good, "nonce": "n" * 129}, "128 characters"),
         ({**good, "role": "none"}, "not found"),

@@ -35,13 +35,13 @@ async def test_role_update_keeps_omitted_fields_and_ignores_case(bare):
         ({"bound_ami_id": "ami-1", **INFERENCE, "inferred_aws_region": "attacker.test/"}, "inferred_aws_region"),
         ({"bound_iam_principal_arn": WILD, "inferred_aws_region": "eu-west-1"}, "inferred_aws_region"),
         ({**EC2, "allow_instance_migration": True, "disallow_reauthentication": True}, "cannot specify both"),
-        ({"bound_iam_principal_arn": WILD, "role_tag": "x"}, "ec2 only"),
+        ({"bound_iam_principal_arn": WILD, "role_tag": "x"}, "require the ec2 auth_type"),
         ({"bound_iam_principal_arn": "*"}, "any AWS account"),
         ({"bound_iam_principal_arn": "arn:aws:iam::*"}, "any AWS account"),
         ({"bound_iam_principal_arn": "arn:aws:iam::123456789012:root"}, "not the ARN"),
         ({"bound_iam_principal_arn": "ann"}, "not the ARN"),
         ({"bound_iam_principal_arn": "arn:aws:sts::123456789012:assumed-role/dev/ann"}, "bind the role"),
-        ({"bound_iam_principal_arn": [WILD] * 65}, "more than"),
+        ({"bound_iam_principal_arn": [WILD] * 65}, "at most 64 ARNs"),
     ],
 )
 async def test_invalid_role_is_rejected(bare, fields, message):

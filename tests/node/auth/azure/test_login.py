@@ -271,7 +271,7 @@ async def test_environment_variables_supply_missing_settings(node, azure, vm, mo
         ("config", {"tenant_id": "a/b"}, "tenant_id must be"),
         ("config", {"environment": "AzureGermanCloud"}, "no cloud configuration"),
         ("config", {"identity_token_audience": "x"}, "identity_token_audience"),
-        ("config", {"max_retries": 101}, "max_retries is at most"),
+        ("config", {"max_retries": 101}, "max_retries must be at most"),
         ("role/app", {"policies": "app"}, "must have at least one bound constraint"),
     ],
 )

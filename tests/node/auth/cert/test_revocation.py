@@ -121,7 +121,7 @@ async def test_delta_indirect_and_partial_crls_are_rejected(cert, ca, server):
     rejected = (
         (ca.revoke(bob, extensions=[(x509.DeltaCRLIndicator(7), True)]), "delta CRL"),
         (ca.revoke(bob, extensions=[build_distribution_point(indirect_crl=True)]), "indirect"),
-        (ca.revoke(bob, extensions=[build_distribution_point(only_some_reasons=reason)]), "some reasons"),
+        (ca.revoke(bob, extensions=[build_distribution_point(only_some_reasons=reason)]), "onlySomeReasons"),
         (ca.revoke(bob, extensions=[build_unknown_extension("1.2.3.4", "x", critical=True)]), r"1\.2\.3\.4"),
         (ca.revoke(bob, of_each=[(other, True)]), r"2\.5\.29\.29"),
     )

@@ -218,7 +218,7 @@ async def test_renewal_rechecks_the_instance_and_the_role(node, gcp, web, instan
     gcp.iam.remove_account(web)
     assert "does not exist" in await explain_failed_renewal(node, auth)
     gcp.iam.add_account("web")
-    assert "created again" in await explain_failed_renewal(node, auth)
+    assert "deleted and recreated" in await explain_failed_renewal(node, auth)
     instance.labels.clear()
     assert "bound label" in await explain_failed_renewal(node, auth)
     await write_role(node, token_policies="other")

@@ -86,7 +86,7 @@ async def test_device_authorization_that_is_unsafe_to_open_or_print_is_rejected(
         return {"device_code": "d", "user_code": "u", "verification_uri": "https://id.example/"} | fields
 
     monkeypatch.setattr(ProviderClient, "_fetch_json", respond)
-    with pytest.raises(UpstreamFailed, match="invalid address or code"):
+    with pytest.raises(UpstreamFailed, match="invalid verification URI or code"):
         await start(oidc_mount, "device")
 
 

@@ -48,7 +48,7 @@ async def test_interrupted_rotation_keeps_both_passwords(account, monkeypatch):
         raise DirectoryDisconnected("power cut")
 
     monkeypatch.setattr(Connection, "set_password", change_then_disconnect)
-    with pytest.raises(BadRequest, match="both passwords are stored: power cut"):
+    with pytest.raises(BadRequest, match=r"both passwords remain stored\): power cut"):
         await account.request("update", "config/rotate-root")
     monkeypatch.undo()
     old, new = get_passwords(account)

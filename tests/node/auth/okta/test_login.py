@@ -174,4 +174,4 @@ async def test_logins_in_flight_are_limited_and_a_failed_one_frees_its_slot(node
     monkeypatch.setattr(login.OktaAPI, "list_groups", log_in_concurrently)
     await node.expect_error(*LOGIN, password="wrong")
     assert (await node.request(*LOGIN, password=PASSWORD)).auth
-    assert "too many logins" in str(errors[0])
+    assert "too many concurrent Okta logins" in str(errors[0])
