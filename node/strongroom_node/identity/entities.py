@@ -132,7 +132,7 @@ def _merge_aliases(target: Entity, source: Entity, kept_alias_ids: frozenset[str
         conflicting_alias = aliases.get(alias.mount_accessor)
         if conflicting_alias is not None and (conflicting_alias.id in kept_alias_ids) == (alias.id in kept_alias_ids):
             raise BadRequest(
-                "the entities to be merged have aliases of the same mount: repeat the request naming exactly one alias "
+                "the entities to be merged have conflicting aliases on the same mount: specify exactly one alias "
                 f"ID of the mount {alias.mount_accessor} in 'conflicting_alias_ids_to_keep'"
             )
         if conflicting_alias is None or alias.id in kept_alias_ids:

@@ -211,7 +211,7 @@ def change_members(
         if not has_entity(sources, entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
         if _has_reached_group_limit(tx, entity_id):
-            raise BadRequest(f"entity {entity_id} is in {GROUPS_MAX} groups already, which is the limit")
+            raise BadRequest(f"entity {entity_id} has reached the limit of {GROUPS_MAX} group memberships")
         add_member(tx, group_id, entity_id)
 
 
@@ -243,7 +243,7 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
         if child in ancestor_ids:
             raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
         if len(ancestor_ids.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
-            raise BadRequest(f'group "{child}" would be in more than {GROUPS_MAX} groups, which is the limit')
+            raise BadRequest(f'group "{child}" would exceed the limit of {GROUPS_MAX} ancestor groups')
         link_child(tx, group_id, child)
     for child in sorted(current_ids - desired_ids):
         _unlink_child(tx, group_id, child)

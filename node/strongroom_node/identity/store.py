@@ -234,7 +234,7 @@ class IdentityStore:
             _log.warning(
                 "login rejected: the name differs from an existing alias only in case", mount=mount.path, alias=alias.id
             )
-            raise PermissionDenied("another caller of this auth method has this name in another case")
+            raise PermissionDenied("the name conflicts with an existing alias that differs only in case")
         updated_alias = _apply_login_to_alias(alias, spelling, metadata, custom_metadata)
         if updated_alias in entity.aliases:
             return entity

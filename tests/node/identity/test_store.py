@@ -293,7 +293,7 @@ async def test_login_that_differs_from_an_alias_only_in_case_is_denied(identity)
     """If an identity provider distinguishes `Ann` from `ann`, neither may get the other's access."""
     ann = await identity.ensure_entity(LDAP, "ann")
     for other in ("Ann", "ANN"):
-        with pytest.raises(PermissionDenied, match="in another case"):
+        with pytest.raises(PermissionDenied, match="differs only in case"):
             await identity.ensure_entity(LDAP, other)
     assert await identity.ensure_entity(LDAP, "ann") == ann
     assert await identity.ensure_entity(USERPASS, "Ann") != ann

@@ -201,7 +201,11 @@ PATHS = (
     ),
     Path(
         "entity/name/{name+}",
-        fields={**_FIELDS, "name": IdentityName("Name of the entity."), "id": Ignored("the path names the entity.")},
+        fields={
+            **_FIELDS,
+            "name": IdentityName("Name of the entity."),
+            "id": Ignored("the name in the path identifies the entity."),
+        },
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,

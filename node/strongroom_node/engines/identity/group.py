@@ -239,7 +239,9 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 _FIELDS: Final[dict[str, Field]] = {
     "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
     "name": Text("Name of the group.", common=True),
-    "type": Text("internal or external; cannot be changed.", options=("internal", "external"), common=True),
+    "type": Text(
+        "Type of the group: internal or external. Cannot be changed.", options=("internal", "external"), common=True
+    ),
     "metadata": KeyValue("Metadata of the group, also available to policy templates."),
     "policies": StringList(
         "Policies of the group. Changes apply to its members immediately.", of="/sys/policies/acl", common=True
@@ -252,7 +254,7 @@ _FIELDS: Final[dict[str, Field]] = {
         label="Members",
         common=True,
     ),
-    "member_group_ids": StringList("IDs of the groups in the group.", of="/identity/group/id", label="Member groups"),
+    "member_group_ids": StringList("IDs of the member groups.", of="/identity/group/id", label="Member groups"),
 }
 _ID: Final[dict[str, Field]] = {"id": Text("ID of the group.")}
 
@@ -278,7 +280,11 @@ PATHS = (
     ),
     Path(
         "group/name/{name+}",
-        fields={**_FIELDS, "name": IdentityName("Name of the group."), "id": Ignored("the path names the group.")},
+        fields={
+            **_FIELDS,
+            "name": IdentityName("Name of the group."),
+            "id": Ignored("the name in the path identifies the group."),
+        },
         read=read_by_name,
         update=write_by_name,
         delete=delete_by_name,

@@ -116,6 +116,6 @@ async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
             raise BadRequest("group type cannot be changed")
         aliases = _build_aliases(engine, tx, fields, keys.GROUP_ALIAS, lambda _accessor: None)
         if len(aliases) > (group_type == "external"):
-            raise BadRequest("only an external group can have an alias, and only one")
+            raise BadRequest("an external group can have at most one alias, and an internal group cannot have any")
         groups.put(tx, before, msgspec.structs.replace(base, **changes, alias=aliases[0] if aliases else None))
     await tx.commit()

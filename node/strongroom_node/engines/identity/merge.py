@@ -49,7 +49,7 @@ PATHS = (
             "conflicting_alias_ids_to_keep": StringList(
                 "IDs of the aliases to keep if both entities have one for the same mount."
             ),
-            "force": Bool("If both entities have a TOTP secret for an MFA method, keep that of the target entity."),
+            "force": Bool("If both entities have a TOTP secret for an MFA method, keep the target entity's secret."),
         },
         update=merge,
         help="Merge entities.",

@@ -18,7 +18,7 @@ ENTITY: Final[Fields] = {
     "aliases": AnyValue("The entity's aliases, one for each auth method."),
     "group_ids": StringList("All groups of the entity."),
     "direct_group_ids": StringList("Groups that list the entity as a member."),
-    "inherited_group_ids": StringList("Parents of those groups."),
+    "inherited_group_ids": StringList("Groups that the entity belongs to through its direct groups."),
     "merged_entity_ids": StringList("Entities that were merged into this one."),
 }
 GROUP: Final[Fields] = {
@@ -28,7 +28,7 @@ GROUP: Final[Fields] = {
     "metadata": Map("Metadata of the group."),
     "alias": Map("The alias of an external group."),
     "member_entity_ids": StringList("Entities in the group."),
-    "member_group_ids": StringList("Groups in the group."),
+    "member_group_ids": StringList("Member groups of the group."),
     "parent_group_ids": StringList("Groups that contain this group."),
 }
 ALIAS: Final[Fields] = {

@@ -51,7 +51,7 @@ class MFAStore:
                 or existing.id != same_name_method.id
                 or existing.type != records.get_method_type(settings)
             ):
-                raise BadRequest("another MFA method has this name")
+                raise BadRequest("MFA method name is already in use")
             updated = MFAMethod(
                 id=random_uuid() if existing is None else existing.id,
                 name=name or ("" if existing is None else existing.name),
@@ -168,7 +168,8 @@ class MFAStore:
             if source_secret is not None and mfa_tx.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
                 if not keep_targets:
                     raise BadRequest(
-                        f"both entities have a secret for MFA method {method_id}: 'force' keeps that of to_entity_id"
+                        f"both entities have a secret for MFA method {method_id}: "
+                        "set 'force' to keep the secret of to_entity_id"
                     )
             elif source_secret is not None:
                 for prefix in (records.SECRET, records.ATTEMPTS):

@@ -113,7 +113,7 @@ async def test_each_enforcement_is_satisfied_by_one_method(validator, user, phon
 async def test_rejected_pushes_trigger_a_backoff(validator, user, push, duo):
     duo.people["ann"] = "no"
     for _ in range(SERVICE_ATTEMPTS_MAX):
-        with pytest.raises(PermissionDenied, match="not confirmed"):
+        with pytest.raises(PermissionDenied, match="did not approve"):
             await validator.validate([build_enforcement(push)], user, {push: ()})
     request_count = len(duo.requests)
     with pytest.raises(PermissionDenied, match="try again"):

@@ -116,7 +116,7 @@ def _require_totp_method(engine: IdentityEngine, request: Request) -> MFAMethod:
     if method is None:
         raise BadRequest(f'configuration for method ID "{method_id[:64]}" does not exist')
     if not isinstance(method.settings, TOTPSettings):
-        raise BadRequest("only a TOTP method has secrets")
+        raise BadRequest("the MFA method is not of type TOTP")
     return method
 
 
@@ -181,7 +181,7 @@ PATHS = (
         response_fields={
             "methods": AnyValue("The `id` and `name` of each method, and whether the caller is `enrolled`.")
         },
-        help="Read in which TOTP methods the caller is enrolled.",
+        help="Read the caller's enrollment status for each TOTP method.",
         title="Your TOTP enrollments",
         offered_if=({"token.entity_id": True},),
     ),

@@ -28,9 +28,11 @@ def parse_totp_settings(request: Request) -> MethodSettings:
     issuer = _require_field(request, "issuer", "issuer must be set")
     period, key_size = int(request.get("period")), request.get("key_size")
     if not 0 < period <= PERIOD_SECONDS_MAX:
-        raise BadRequest("period must be greater than zero" if period <= 0 else "period must be an hour at most")
+        raise BadRequest("period must be greater than zero" if period <= 0 else "period must be at most 1 hour")
     if not 0 < key_size <= SECRET_BYTES_MAX:
-        raise BadRequest("key_size must be greater than zero" if key_size <= 0 else "key_size is too large")
+        raise BadRequest(
+            "key_size must be greater than zero" if key_size <= 0 else f"key_size must be at most {SECRET_BYTES_MAX}"
+        )
     if request.get("algorithm") not in ALGORITHMS:
         raise BadRequest("unrecognized algorithm")
     if request.get("digits") not in {6, 8}:
@@ -41,7 +43,11 @@ def parse_totp_settings(request: Request) -> MethodSettings:
         raise BadRequest(f"qr_size must be between 0 and {PIXELS_MAX}")
     attempts = request.get("max_validation_attempts") or _ATTEMPTS_DEFAULT
     if not 0 < attempts <= ATTEMPTS_MAX:
-        raise BadRequest("max_validation_attempts must be greater than zero" if attempts < 0 else "too many attempts")
+        raise BadRequest(
+            "max_validation_attempts must be greater than zero"
+            if attempts < 0
+            else f"max_validation_attempts must be at most {ATTEMPTS_MAX}"
+        )
     return TOTPSettings(
         issuer=issuer,
         period=period,
@@ -84,7 +90,9 @@ def parse_pingid_settings(request: Request) -> MethodSettings:
     try:
         lines = decode_base64(encoded).decode().splitlines()
     except (Base64Invalid, UnicodeDecodeError) as error:
-        raise BadRequest(str(error) if isinstance(error, Base64Invalid) else "the settings file is not text") from None
+        raise BadRequest(
+            str(error) if isinstance(error, Base64Invalid) else "the settings file is not valid UTF-8"
+        ) from None
     properties: dict[str, str] = {}
     for line in lines:
         name, equals, value = line.strip().partition("=")
@@ -96,7 +104,7 @@ def parse_pingid_settings(request: Request) -> MethodSettings:
             )
     missing = [name for name in ("use_base64_key", "token", "org_alias", "idp_url") if not properties.get(name)]
     if missing:
-        raise BadRequest(f"the settings file lacks {', '.join(missing)}")
+        raise BadRequest(f"the settings file is missing {', '.join(missing)}")
     if not properties["idp_url"].startswith("https://"):
         raise BadRequest("idp_url of the settings file must begin with https://")
     return PingIDSettings(
@@ -129,7 +137,7 @@ def _require_field(request: Request, name: str, error_message: str) -> str:
 def _validate_host(name: str) -> str:
     """Accept only a host name with an optional port, so that the credentials cannot be sent elsewhere."""
     if len(name) > _HOST_CHARACTERS_MAX or _HOST.fullmatch(name) is None:
-        raise BadRequest("not a host name")
+        raise BadRequest("invalid host name: expected a host with an optional port")
     return name
 
 
@@ -154,11 +162,14 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "period": Duration("How long a passcode is valid.", default=30),
         "key_size": Int("Size of each secret in bytes.", default=20),
         "qr_size": Int("Size of the QR code in pixels; 0 for none.", default=200),
-        "algorithm": Text("SHA1, SHA256 or SHA512.", default="SHA1", options=("SHA1", "SHA256", "SHA512")),
-        "digits": Int("Digits of a passcode: 6 or 8.", default=6),
+        "algorithm": Text(
+            "Hash algorithm: SHA1, SHA256 or SHA512.", default="SHA1", options=("SHA1", "SHA256", "SHA512")
+        ),
+        "digits": Int("Number of digits in a passcode: 6 or 8.", default=6),
         "skew": Int("Number of periods before and after the current one that are accepted: 0 or 1.", default=1),
         "max_validation_attempts": Int(
-            "Number of failed attempts before the caller has to wait.", default=_ATTEMPTS_DEFAULT
+            "Maximum number of consecutive failed validation attempts before a backoff applies.",
+            default=_ATTEMPTS_DEFAULT,
         ),
         "enable_self_enrollment": Ignored("self-enrollment is a feature of Vault Enterprise; use admin-generate."),
     },

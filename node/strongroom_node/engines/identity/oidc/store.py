@@ -42,7 +42,7 @@ def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: 
         for kind, ttls in find_key_references(tx, name).items():
             if any(ttl > after.verification_ttl for ttl in ttls.values()):
                 raise BadRequest(
-                    f'unable to update key "{name}" because it is referenced by {kind} whose tokens last longer than '
+                    f'unable to update key "{name}" because it is referenced by {kind} whose token TTL is longer than '
                     f"{after.verification_ttl} seconds"
                 )
     if before is not None:

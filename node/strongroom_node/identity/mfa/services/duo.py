@@ -34,7 +34,7 @@ async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller
     if preauth_result == "allow":
         return  # Duo's policy lets this user bypass MFA
     if preauth_result != "auth":
-        raise FactorRejected("Duo does not let this user log in, or does not know them yet")
+        raise FactorRejected("Duo denied this user, or the user is not enrolled")
     parameters = {**user_fields, "ipaddr": caller.address}
     if caller.passcode:
         parameters |= {"factor": "passcode", "passcode": caller.passcode}
@@ -45,7 +45,7 @@ async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller
     parameters = {name: value for name, value in parameters.items() if value}
     result = get_nested(await _call_api(environment, settings, _AUTH_PATH, parameters), "response", "result")
     if result != "allow":
-        raise FactorRejected("the login was not confirmed at Duo")
+        raise FactorRejected("Duo did not approve the authentication request")
 
 
 async def _call_api(

@@ -41,7 +41,7 @@ async def confirm(environment: ServiceEnvironment, settings: OktaSettings, calle
         await environment.sleep(_POLL_INTERVAL_SECONDS)
         response = await _call_api(environment, settings, "GET", f"{factor_path}/transactions/{transaction}")
     if result != "SUCCESS":
-        raise FactorRejected("the login was not confirmed at Okta")
+        raise FactorRejected("the Okta Verify push was not approved")
 
 
 async def _fetch_user_id(environment: ServiceEnvironment, settings: OktaSettings, username: str) -> str:
@@ -51,7 +51,7 @@ async def _fetch_user_id(environment: ServiceEnvironment, settings: OktaSettings
         user = await _call_api(environment, settings, "GET", f"users/{quote(username, safe='')}")
     user_id = _quote_id(user)
     if not user_id:
-        raise FactorRejected("Okta does not know this user")
+        raise FactorRejected("user not found in Okta")
     return user_id
 
 

@@ -40,7 +40,7 @@ async def confirm(environment: ServiceEnvironment, settings: PingIDSettings, cal
         seconds=CONFIRM_TIMEOUT_SECONDS,
     )
     if get_nested(verify_response(settings, response.body), "responseBody", "errorId") != _SUCCESS_ERROR_ID:
-        raise FactorRejected("the login was not confirmed at PingID")
+        raise FactorRejected("PingID did not approve the authentication request")
 
 
 def _build_request_header(environment: ServiceEnvironment, settings: PingIDSettings) -> dict[str, Any]:
@@ -67,4 +67,4 @@ def verify_response(settings: PingIDSettings, body: bytes) -> Any:
         verified = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
         return json.loads(verified.payload)
     except (JoseError, ValueError):
-        raise WebFailed("the response is not signed by the service") from None
+        raise WebFailed("failed to verify the signature of the PingID response") from None

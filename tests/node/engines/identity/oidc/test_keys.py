@@ -83,7 +83,7 @@ async def test_jwks_contains_no_private_key_parameters(harness):
         ({"algorithm": "none"}, "unknown signing algorithm"),
         ({"rotation_period": "59s"}, "at least one minute"),
         ({"rotation_period": "1h", "verification_ttl": "11h"}, "10x rotation_period"),
-        ({"verification_ttl": "30m"}, "referenced by roles whose tokens last longer than 1800 seconds"),
+        ({"verification_ttl": "30m"}, "referenced by roles whose token TTL is longer than 1800 seconds"),
     ],
 )
 async def test_invalid_key_settings_are_rejected(key, fields, message):

@@ -36,7 +36,7 @@ async def test_denied_push_or_user_without_a_factor_is_rejected(environment, cal
 
 async def test_unanswered_push_times_out(environment, caller, okta, clock):
     before = clock()
-    with pytest.raises(FactorRejected, match="not confirmed"):
+    with pytest.raises(FactorRejected, match="push was not approved"):
         await confirm(environment(okta), SETTINGS, caller("slow"))
     assert clock() - before == pytest.approx(CONFIRM_TIMEOUT_SECONDS, abs=2)
 

@@ -32,7 +32,7 @@ async def test_forged_or_reflected_response_is_rejected(environment, caller, pin
     unsigned = pingid.encode_part({"alg": "none"}) + b"." + payload + b"."
     for body in (pingid.sign(APPROVAL), unsigned, head + b"." + payload + b".", b"{}", b""):
         monkeypatch.setattr(pingid, "respond", lambda *_, body=body: build_response(200, body))
-        with pytest.raises(WebFailed, match="not signed"):
+        with pytest.raises(WebFailed, match="failed to verify the signature"):
             await confirm(environment(pingid), SETTINGS, caller("ann"))
     monkeypatch.setattr(pingid, "respond", lambda method, url, headers, body: build_response(200, body))
     with pytest.raises(FactorRejected):
