@@ -80,10 +80,10 @@ def _read_record(destination: str) -> _Record:
         contents, status = read_regular_file(path)
         record = msgspec.json.decode(contents, type=_Record)
     except OSError as error:
-        raise NotReusable(f"its request is not recorded: {describe_error(error)}") from None
+        raise NotReusable(f"cannot read the certificate record: {describe_error(error)}") from None
     except msgspec.DecodeError:
         raise NotReusable(f"{path} is corrupt") from None
     # A forged record could make the agent copy any private key that it can read, or install another CA.
     if status.st_uid != os.geteuid():
-        raise NotReusable(f"{path} belongs to another user")
+        raise NotReusable(f"{path} is owned by another user")
     return record

@@ -66,7 +66,7 @@ class CommandRunner:
             async with asyncio.timeout(command.timeout or None):
                 code = await process.wait()
         except TimeoutError:
-            return f"did not finish in {command.timeout:g}s"
+            return f"timed out after {command.timeout:g}s"
         finally:
             if process.returncode is None:
                 with suppress(ProcessLookupError, PermissionError):

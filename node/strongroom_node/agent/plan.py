@@ -38,7 +38,9 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     try:
         settings = build_settings(config, options)
         if _is_own_listener(split_address(settings.address), config):
-            errors.append("the server's address is one of the listeners; check the vault block and VAULT_ADDR")
+            errors.append(
+                "the server address points to one of this process's own listeners; check the vault block and VAULT_ADDR"
+            )
     except SettingsInvalid as error:
         errors.append(f"cannot connect to the server: {error}")
     if parse_level(config.log_level or "info") is None:
@@ -49,7 +51,7 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded_config.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
-        notices.append("telemetry: metrics are not pushed; read them from a listener instead")
+        notices.append("telemetry: pushing metrics is not supported; scrape them from a listener instead")
     if settings.skip_verify:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
     notices += _find_unmatched_denylist_patterns(config)

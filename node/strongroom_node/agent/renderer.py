@@ -123,12 +123,18 @@ class Renderer:
             self._fail(job, locate_error(job.loaded_template.config, error))
             return
         for request in result.lost_keys:
-            _log.info("issuing a new certificate", secret=str(request), reason="no file holds its private key")
+            _log.info(
+                "issuing a new certificate",
+                secret=str(request),
+                reason="its private key was not found in any output file",
+            )
             self._store.discard(request)
         if result.missing:
             job.discovery_rounds += not job.dependencies.issuperset(result.missing)
             if job.discovery_rounds > DISCOVERY_ROUNDS_MAX:
-                self._fail(job, f"the template still needs new secrets after {DISCOVERY_ROUNDS_MAX} evaluations")
+                self._fail(
+                    job, f"the template still has unresolved dependencies after {DISCOVERY_ROUNDS_MAX} evaluations"
+                )
             else:
                 job.dependencies = job.dependencies.union(result.used)
             return
@@ -200,7 +206,7 @@ class Renderer:
                 job.write_failures, runtime.clock.random()
             )
             is_final = job.write_failures > runtime.config.vault.retries_max
-            self._fail(job, f"cannot write: {describe_error(error)}", is_final=is_final)
+            self._fail(job, f"cannot write the output: {describe_error(error)}", is_final=is_final)
             return False
         if job.error:
             _log.info("template recovered", template=job.name)

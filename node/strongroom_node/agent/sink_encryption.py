@@ -29,7 +29,7 @@ class SinkEncryptor:
             recipient = base64.b64decode(json.loads(recipient_json)[_PUBLIC_KEY])
             key = private_key.exchange(X25519PublicKey.from_public_bytes(recipient))
         except (ValueError, KeyError, TypeError, RecursionError):
-            raise ValueError(f'dh_path must hold JSON with a 32-byte "{_PUBLIC_KEY}" in base64') from None
+            raise ValueError(f'dh_path must contain JSON with a 32-byte "{_PUBLIC_KEY}" in base64') from None
         if derive_key:
             salt, info = sorted((self._public_key, recipient))
             key = HKDF(SHA256(), _KEY_BYTES, salt, info).derive(key)

@@ -58,7 +58,7 @@ async def test_a_shared_command_runs_once_and_not_again_after_a_restart(app):
     [
         ('command = "exit 3"', "exit status 3"),
         ('command = "/no/such/program"', "No such file"),
-        ('exec {\n command = ["sleep", "600"]\n timeout = "10ms"\n}', "did not finish in 0.01s"),
+        ('exec {\n command = ["sleep", "600"]\n timeout = "10ms"\n}', "timed out after 0.01s"),
     ],
 )
 async def test_file_stays_rendered_if_its_command_fails_and_the_next_change_reruns_the_command(
@@ -266,8 +266,8 @@ async def test_no_value_placeholder_is_rendered_with_a_warning_that_names_the_ke
     async with running_agent(app.configure(app.template("out", contents))) as agent:
         await agent.wait_for(lambda: agent.metric("template.rendered"))
     assert app.read("out") == "<no value>\n<no value>"
-    assert "line 1: there is no key value; on KV version 2, write .Data.data.value" in log.getvalue()
-    assert 'line 2: there is no key typo"' in log.getvalue()
+    assert "line 1: map has no entry for key value; on KV version 2, write .Data.data.value" in log.getvalue()
+    assert 'line 2: map has no entry for key typo"' in log.getvalue()
 
 
 async def test_template_and_its_command_see_the_address_of_the_vault_block(app):

@@ -18,11 +18,11 @@ def decode_auto_auth(block: Block, report: NoticeCollector, environ: Mapping[str
     fields = decode_fields(AutoAuthConfig, block.body, report, ("method", "sink", "sinks"))
     method_block = find_block(block.body, "method", labels=1)
     if method_block is None:
-        raise HCLError(block.position, 'auto_auth needs a "method" block')
+        raise HCLError(block.position, 'auto_auth requires a "method" block')
     method = _decode_method(method_block, report)
     sinks = tuple(_decode_sink(sink, report, environ) for sink in _list_sinks(block.body))
     if method.wrap_ttl and len(sinks) != 1:
-        raise HCLError(method_block.position, "a method with wrap_ttl needs exactly one sink")
+        raise HCLError(method_block.position, "a method with wrap_ttl requires exactly one sink")
     if method.wrap_ttl and sinks[0].wrap_ttl:
         raise HCLError(method_block.position, "wrap_ttl cannot be set on both the method and the sink")
     return AutoAuthConfig(method=method, sinks=sinks, **fields)
@@ -68,7 +68,7 @@ def _decode_method_settings(method_type: str, block: Block, report: NoticeCollec
         if setting.description is None and settings[name]:
             report.warn(f"{name} has no effect in this version", block.position)
         if setting.is_required and not settings[name]:
-            raise HCLError(block.position, f'auth method "{method_type}" needs "{name}" in its config block')
+            raise HCLError(block.position, f'auth method "{method_type}" requires "{name}" in its config block')
     if method_type == "aws" and settings["type"] != "iam":
         raise HCLError(block.position, 'auth method "aws" supports only type = "iam"')
     if method_type == "cert" and bool(settings["client_cert"]) != bool(settings["client_key"]):
@@ -90,10 +90,10 @@ def _decode_sink(block: Block, report: NoticeCollector, environ: Mapping[str, st
             report.warn(f"aad_env_var names {sink.aad_env_var}, which is not set", block.position)
     checks = (
         (sink.type == "file", f'unknown sink type "{sink.type}"; use "file"'),
-        (sink.file.path, 'a file sink needs "path" in its config block'),
+        (sink.file.path, 'a file sink requires "path" in its config block'),
         (sink.dh_type in ("", "curve25519"), 'dh_type must be "curve25519"'),
         (bool(sink.dh_type) == bool(sink.dh_path), "dh_type and dh_path must be specified together"),
-        (sink.dh_type or not (sink.aad or sink.derive_key), "aad and derive_key need dh_type"),
+        (sink.dh_type or not (sink.aad or sink.derive_key), "aad and derive_key require dh_type"),
     )
     for is_valid, reason in checks:
         if not is_valid:

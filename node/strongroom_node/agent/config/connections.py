@@ -20,12 +20,12 @@ from strongroom_node.hcl import Block, HCLError
 _RETRY: Final = {
     "num_retries": Parameter(
         values.read_integer,
-        "The retries before `exit_on_retry_failure` applies; 12 by default, and -1 for none. It also limits those "
-        "of the API proxy.",
+        "Number of retries before `exit_on_retry_failure` applies; 12 by default, and -1 for none. Also limits "
+        "the retries of the API proxy.",
     ),
 }
 _API: Final = {
-    "enable_quit": Parameter(values.read_boolean, "Enable the `quit` endpoint, which needs no token."),
+    "enable_quit": Parameter(values.read_boolean, "Enable the `quit` endpoint, which is unauthenticated."),
 }
 _API_BLOCKS: Final = ("agent_api", "proxy_api")
 _SERVER_LISTENER_SETTINGS: Final = (
@@ -56,7 +56,7 @@ def decode_agent_listener(block: Block, report: NoticeCollector) -> AgentListene
             fields |= decode_block(build_readers(_API), api.body, report)
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), report)
     if config.tls_pki_path:
-        raise HCLError(block.position, "tls_pki_path is only for a server's listener; use tls_cert_file")
+        raise HCLError(block.position, "tls_pki_path is supported only in a server listener; use tls_cert_file")
     for item in block.body.items:
         if item.name.lower().startswith(_SERVER_LISTENER_SETTINGS):
             report.warn(f"{item.name} has an effect only in a server's listener", item.position)
@@ -84,7 +84,7 @@ def _decode_persist(block: Block, report: NoticeCollector) -> PersistConfig:
     if fields["type"] != "kubernetes":
         raise HCLError(block.position, f'unknown persist type "{fields["type"]}"; use "kubernetes"')
     if not fields.get("path"):
-        raise HCLError(block.position, 'persist needs a "path"')
+        raise HCLError(block.position, 'persist requires a "path"')
     return PersistConfig(**fields)
 
 

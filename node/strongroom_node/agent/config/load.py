@@ -98,7 +98,7 @@ class _Merger:
             return
         value = self._single_block_decoders[name](block, report)
         if name in self._fields and self._fields[name] != value:
-            report.warn(f"{name} replaces the whole block at {self._locations[name]}", block.position)
+            report.warn(f"{name} overrides the entire block defined at {self._locations[name]}", block.position)
         self._fields[name] = value
         self._locations[name] = report.locate(block.position)
         if name == "api_proxy":
@@ -161,9 +161,9 @@ class _Merger:
     def _warn_about_cache_settings(self, names: Iterable[str]) -> None:
         """Warn about the agent's older settings in a proxy, where Vault ignores them."""
         for name in names:
-            text, hint = f"{name} applies although Vault Proxy ignores it in cache", "move it to api_proxy"
+            text, hint = f"{name} in the cache block takes effect, unlike in Vault Proxy", "move it to api_proxy"
             if name in self._api_proxy_names:
-                text, hint = f"{name} has no effect in cache", "api_proxy sets it"
+                text, hint = f"{name} has no effect in cache", "the value in api_proxy takes precedence"
             elif name == "use_auto_auth_token":
                 hint = f"every client of a listener can use the proxy's token; remove it, or {hint}"
             self._notices.append(ConfigNotice(text, self._locations["cache"], hint))

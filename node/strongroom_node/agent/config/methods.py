@@ -24,7 +24,9 @@ _flag: Final = partial(MethodSetting, values.read_boolean, default=False)
 
 _IGNORED: Final = _text(None)
 _ROLE: Final = _required("The role to log in with.")
-_PERIOD: Final = MethodSetting(values.read_duration, "How often to check for new credentials; 0 selects 1s.", 0.0)
+_PERIOD: Final = MethodSetting(
+    values.read_duration, "How often to check for new credentials; 0 for the default of 1s.", 0.0
+)
 _REMOVE: Final = _flag("Delete the file after reading it.", default=True)
 
 _PASSWORD: Final = {
@@ -70,11 +72,16 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "reload_period": _PERIOD,
     },
     "gcp": {
-        "type": _text("`gce`, or `iam`, which needs the extra `gcp`. Credentials or an account select `iam`."),
+        "type": _text(
+            "`gce` or `iam`. `iam` requires the optional dependency group `gcp`, and is implied by `credentials` "
+            "or `service_account`."
+        ),
         "role": _ROLE,
         "credentials": _text("For `iam`: a JSON key, instead of the Application Default Credentials."),
         "service_account": _text("The service account to log in as."),
-        "jwt_exp": MethodSetting(values.read_integer, "For `iam`: the JWT's life in minutes; 0 selects 15.", 0),
+        "jwt_exp": MethodSetting(
+            values.read_integer, "For `iam`: the JWT's lifetime in minutes; 0 for the default of 15.", 0
+        ),
         "project": _IGNORED,
     },
     "github": {"token_file_path": _required("The file with the GitHub token.")},
@@ -101,6 +108,6 @@ _NOT_IN_SERVER: Final = frozenset({"alicloud", "cf", "kerberos", "oci", "pcf"})
 def explain_unsupported(method_type: str) -> str:
     """Explain why a method that is not in `METHODS` cannot be used."""
     if method_type == "oidc":
-        return 'auth method "oidc" needs a browser; use "jwt"'
+        return 'auth method "oidc" requires a browser; use "jwt"'
     problem = "is not supported" if method_type in _NOT_IN_SERVER else "is unknown"
     return f'auth method "{method_type}" {problem}; use one of {", ".join(METHODS)}'

@@ -34,7 +34,7 @@ _WAIT: Final = {
     "max": Parameter(
         values.read_duration, "Write the file at most this long after the first change; four times `min` by default."
     ),
-    "enabled": Parameter(values.read_boolean, "False ignores the block."),
+    "enabled": Parameter(values.read_boolean, "Set to false to disable this block."),
 }
 _WAIT_MAX_FACTOR: Final = 4
 """Without `max`, consul-template waits for up to four times `min`."""
@@ -51,14 +51,16 @@ def decode_template(block: Block, report: NoticeCollector) -> TemplateConfig:
         command = _decode_command(exec_block, command, report)
     template = _build_template(block, fields, report, "template")
     if not template.destination:
-        raise HCLError(block.position, 'template needs a "destination"')
+        raise HCLError(block.position, 'template requires a "destination"')
     return replace(template, wait=_decode_wait(block.body, report), command=command if command.command else None)
 
 
 def decode_env_template(block: Block, report: NoticeCollector) -> TemplateConfig:
     """Decode an `env_template` block. Raises HCLError."""
     if len(block.labels) != 1 or not block.labels[0] or any(char in block.labels[0] for char in "=\0"):
-        raise HCLError(block.position, 'env_template needs one variable name, as in env_template "DB_PASSWORD" { }')
+        raise HCLError(
+            block.position, 'env_template requires exactly one variable name, as in env_template "DB_PASSWORD" { }'
+        )
     for item in block.body.items:
         if item.name.lower() in _FILE_ONLY:
             raise HCLError(item.position, f'"{item.name}" is not allowed in env_template')
@@ -73,7 +75,7 @@ def _build_template(block: Block, fields: dict[str, Any], report: NoticeCollecto
     if template.source:
         return replace(template, contents=None)
     if not template.contents:
-        raise HCLError(block.position, f'{name} needs "source" or "contents"')
+        raise HCLError(block.position, f'{name} requires "source" or "contents"')
     literal = block.body.find("contents")
     position = block.position if literal is None else literal.position
     is_heredoc = isinstance(literal, Literal) and literal.kind is Kind.HEREDOC
@@ -125,7 +127,7 @@ def decode_exec(block: Block, report: NoticeCollector) -> ExecConfig:
     """Decode the top-level `exec` block. Raises HCLError."""
     config = ExecConfig(**decode_strictly(collect_readers(ExecConfig), block.body, report))
     if not config.command:
-        raise HCLError(block.position, 'exec needs a non-empty "command"')
+        raise HCLError(block.position, 'exec requires a non-empty "command"')
     if config.restart_on_secret_changes not in ("", "always", "never"):
         raise HCLError(block.position, 'restart_on_secret_changes must be "always" or "never"')
     return config

@@ -23,25 +23,25 @@ def _list_proxy_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
     yield (
         config.cache and not config.listeners and not has_templates,
         "cache",
-        "cache needs at least one listener" + (" or template" if config.program == "agent" else ""),
+        "cache requires at least one listener" + (" or template" if config.program == "agent" else ""),
     )
-    yield config.api_proxy and not config.listeners, "api_proxy", "api_proxy needs at least one listener"
+    yield config.api_proxy and not config.listeners, "api_proxy", "api_proxy requires at least one listener"
     if uses_auto_auth_token(config):
-        yield not config.auto_auth, "api_proxy", "use_auto_auth_token needs an auto_auth block"
+        yield not config.auto_auth, "api_proxy", "use_auto_auth_token requires an auto_auth block"
         yield (
             config.auto_auth and config.auto_auth.method.wrap_ttl,
             "api_proxy",
             "use_auto_auth_token cannot be combined with wrap_ttl on the auth method",
         )
     if config.cache and config.cache.cache_static_secrets:
-        yield not config.auto_auth, "cache", "cache_static_secrets needs an auto_auth block"
+        yield not config.auto_auth, "cache", "cache_static_secrets requires an auto_auth block"
 
 
 def _list_auth_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
     has_templates = config.templates or config.env_templates
     if config.auto_auth is None:
         yield not config.cache and not config.listeners, "", "no auto_auth, cache, or listener block found in config"
-        yield has_templates, "template" if config.templates else "env_template", "templates need an auto_auth block"
+        yield has_templates, "template" if config.templates else "env_template", "templates require an auto_auth block"
         return
     caches_static_secrets = config.cache and config.cache.cache_static_secrets
     yield (
@@ -57,8 +57,8 @@ def _list_auth_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
 
 
 def _list_exec_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
-    yield config.env_templates and not config.exec, "env_template", "env_template needs a top-level exec block"
-    yield config.exec and not config.env_templates, "exec", "exec needs at least one env_template"
+    yield config.env_templates and not config.exec, "env_template", "env_template requires a top-level exec block"
+    yield config.exec and not config.env_templates, "exec", "exec requires at least one env_template"
     yield config.env_templates and config.templates, "template", "template cannot be combined with env_template"
     yield config.env_templates and config.api_proxy, "api_proxy", "api_proxy cannot be combined with env_template"
 

@@ -53,7 +53,7 @@ def warn_about_file_mode(body: ObjectValue, name: str, report: NoticeCollector) 
             continue
         mode, octal = read_file_mode(name, value), int(value.text, 8)
         if mode != octal and (_is_plausible_mode(octal) or not _is_plausible_mode(mode)):
-            text = f"{name} = {value.text} is read as decimal, and gives the mode {mode:04o}"
+            text = f"{name} = {value.text} is parsed as decimal, which results in mode {mode:04o}"
             hint = f'write "{mode:04o}" or "{octal:04o}"'
             report.notices.append(ConfigNotice(text, report.locate(item.position), hint))
 
@@ -65,13 +65,13 @@ def _is_plausible_mode(mode: int) -> bool:
 
 
 def read_fraction(name: str, value: Value) -> float:
-    """Read a number above 0 and up to 1."""
+    """Read a number greater than 0 and at most 1."""
     try:
         number = float(values.read_string(name, value))
     except ValueError:
         number = 0.0
     if not 0 < number <= 1:
-        raise HCLError(value.position, f"{name} must be a number above 0 and up to 1")
+        raise HCLError(value.position, f"{name} must be a number greater than 0 and at most 1")
     return number
 
 

@@ -53,11 +53,11 @@ def encrypt_contents(contents: CacheContents, account_token: bytes) -> bytes:
 def decrypt_contents(file: bytes, account_token: bytes) -> CacheContents:
     """Parse the bytes of a cache file. Raises CacheFileInvalid."""
     if not file.startswith(_HEADER) or len(file) > FILE_BYTES_MAX:
-        raise CacheFileInvalid("it is not a cache file of this version")
+        raise CacheFileInvalid("unsupported cache file format or version")
     nonce_offset = len(_HEADER) + _KEY_BYTES
     key, nonce = file[len(_HEADER) : nonce_offset], file[nonce_offset : nonce_offset + _NONCE_BYTES]
     try:
         plaintext = AESGCM(key).decrypt(nonce, file[nonce_offset + _NONCE_BYTES :], account_token)
         return msgspec.msgpack.decode(plaintext, type=CacheContents)
     except (InvalidTag, ValueError, msgspec.DecodeError):
-        raise CacheFileInvalid("it is corrupt, or was written with another service account token") from None
+        raise CacheFileInvalid("the file is corrupt, or was written with a different service account token") from None

@@ -38,7 +38,7 @@ def parse_cache_clear(body: Mapping[str, Any]) -> Eviction:
         raise ValueError(f'the body must be a JSON object whose "type" is one of {", ".join(_CLEAR_TYPES)}')
     value = _get_string(body, "value")
     if not value and kind != "all":
-        raise ValueError(f'type "{kind}" needs a "value"')
+        raise ValueError(f'type "{kind}" requires a "value"')
     return Eviction(kind, value, normalize_namespace(_get_string(body, "namespace")))
 
 

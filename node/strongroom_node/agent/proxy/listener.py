@@ -112,7 +112,7 @@ def _bind(config: ListenerConfig, cleanup: ExitStack) -> list[socket.socket]:
 def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
     """Build the TLS settings. An optional client certificate is not requested, because it cannot be forwarded."""
     if not config.tls_cert_file or not config.tls_key_file:
-        raise ValueError("TLS needs tls_cert_file and tls_key_file")
+        raise ValueError("TLS requires tls_cert_file and tls_key_file")
     return TLSSettings(
         certificate=Path(config.tls_cert_file),
         key=Path(config.tls_key_file),

@@ -107,7 +107,7 @@ class Template:
             return f"line {line}: the value is nil"
         is_kv2 = missing.mapping.keys() == {"data", "metadata"}
         hint = f"; on KV version 2, write .Data.data.{missing.key}" if is_kv2 else ""
-        return f"line {line}: there is no key {missing.key}{hint}"
+        return f"line {line}: map has no entry for key {missing.key}{hint}"
 
     def list_certificate_fields(self) -> set[str]:
         """Return which of `.Cert` and `.Key` the text of a template that calls `pkiCert` names."""

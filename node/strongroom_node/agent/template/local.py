@@ -33,7 +33,7 @@ def load_local(dependency: LocalDependency, timeout_seconds: float = PLUGIN_TIME
     except OSError as error:
         raise LocalError(f"{dependency}: {error.strerror}") from None
     except subprocess.TimeoutExpired:
-        raise LocalError(f"{dependency}: did not finish in {timeout_seconds:g}s") from None
+        raise LocalError(f"{dependency}: timed out after {timeout_seconds:g}s") from None
     except ValueError as error:
         raise LocalError(f"{dependency}: {error}") from None
 

@@ -79,7 +79,7 @@ def test_later_config_file_adds_templates_and_replaces_other_blocks(load):
     )
     assert [template.destination for template in loaded.config.templates] == ["out", "two"]
     assert (loaded.config.vault.address, loaded.config.vault.ca_cert) == ("b", "")
-    assert "replaces the whole block" in str(*loaded.notices)
+    assert "overrides the entire block" in str(*loaded.notices)
 
 
 @pytest.mark.parametrize(("written", "retries"), [(0, 12), (-1, 0), (3, 3)])
@@ -152,14 +152,14 @@ def test_numeric_file_mode_is_parsed_and_warns_if_it_looks_mistaken(load, writte
     template = f'template {{\n contents = "a"\n destination = "out"\n perms = {written}\n}}'
     loaded = load(with_sink(f'config = {{\n path = "a"\n mode = {written}\n}}') + template)
     assert (loaded.config.auto_auth.sinks[0].file.mode, loaded.config.templates[0].perms) == (mode, mode)
-    assert [f"gives the mode {mode:04o}" in str(notice) for notice in loaded.notices] == [True] * 2 * is_doubtful
+    assert [f"results in mode {mode:04o}" in str(notice) for notice in loaded.notices] == [True] * 2 * is_doubtful
 
 
 @pytest.mark.parametrize(
     ("api_proxy", "token_use", "warning"),
     [
         ("", "if_missing", "every client of a listener can use the proxy's token"),
-        ("api_proxy {}", "if_missing", "Vault Proxy ignores it"),
+        ("api_proxy {}", "if_missing", "unlike in Vault Proxy"),
         ('api_proxy { use_auto_auth_token = "force" }', "force", "has no effect"),
         ("api_proxy { use_auto_auth_token = false }", "never", "has no effect"),
     ],

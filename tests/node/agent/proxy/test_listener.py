@@ -91,7 +91,7 @@ async def test_address_in_use_fails_startup(app):
 def test_proxy_rejects_its_own_listener_as_the_upstream_address(tmp_path, address, is_loop):
     (path := tmp_path / "proxy.hcl").write_text(build_listener(1))
     plan = load_plan(AgentOptions(config_paths=(str(path),), environ={"VAULT_ADDR": address}))
-    assert ["is one of the listeners" in error for error in plan.errors] == [True] * is_loop
+    assert ["this process's own listeners" in error for error in plan.errors] == [True] * is_loop
 
 
 def test_server_only_listener_setting_is_reported(tmp_path):

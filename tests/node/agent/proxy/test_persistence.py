@@ -63,7 +63,7 @@ async def test_a_revoked_lease_is_not_rendered(app, run_once):
 async def test_corrupt_or_foreign_cache_file_is_reported_and_not_restored(app, run_once, log, name, contents):
     first = await run_once()
     (app.directory / name).write_text(contents)
-    with pytest.raises(AgentFailed, match="corrupt, or was written with another service account token"):
+    with pytest.raises(AgentFailed, match="corrupt, or was written with a different service account token"):
         await run_once("exit_on_err = true")
     assert compare(first, await run_once()) == [False] * 4
     assert "cannot restore the persistent cache" in log.getvalue()

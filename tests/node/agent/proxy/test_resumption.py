@@ -143,5 +143,5 @@ def test_cache_file_of_another_version_or_above_the_size_limit_is_rejected(monke
     monkeypatch.setattr(cache_file, "FILE_BYTES_MAX", len(file))
     assert cache_file.decrypt_contents(file, b"account").login == b"login"
     for invalid in (file.replace(b"cache 1", b"cache 2", 1), file + b"x"):
-        with pytest.raises(cache_file.CacheFileInvalid, match="not a cache file of this version"):
+        with pytest.raises(cache_file.CacheFileInvalid, match="unsupported cache file format or version"):
             cache_file.decrypt_contents(invalid, b"account")

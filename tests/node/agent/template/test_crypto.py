@@ -35,7 +35,7 @@ def test_generated_certificate_has_its_names_key_and_issuer(is_self_signed):
 @pytest.mark.parametrize(
     ("action", "message"),
     [
-        ('sprig_genPrivateKey "dsa"', "not one of rsa"),
+        ('sprig_genPrivateKey "dsa"', "must be rsa, ecdsa or ed25519"),
         ('sprig_bcrypt (sprig_repeat 73 "a")', "exceeds 72 bytes"),
         ('sprig_genCAWithKey "CA" 1 "text"', "parsing private key"),
         ('sprig_genSelfSignedCertWithKey "a" (sprig_list 1) nil 1 (sprig_genPrivateKey "ecdsa")', "an IP address"),

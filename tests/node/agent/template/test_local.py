@@ -43,7 +43,7 @@ def test_unknown_sockaddr_function_is_reported_by_name():
     ("program", "timeout_seconds", "reason"),
     [
         ("import sys; print(sys.argv); sys.exit(str(sys.argv))", 120, "exit status 1"),
-        ("import signal; signal.pause()", 0.05, "did not finish in 0.05s"),
+        ("import signal; signal.pause()", 0.05, "timed out after 0.05s"),
         ("while True: print('x' * 65536)", 120, "larger than 16 MiB"),
     ],
 )

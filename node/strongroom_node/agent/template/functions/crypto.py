@@ -107,7 +107,7 @@ def _generate_key(context: FunctionContext, kind: str) -> str:
     from strongroom_node.agent.template.local_certificates import generate_key  # noqa: PLC0415
 
     if kind not in ("", "rsa", "ecdsa", "ed25519"):
-        raise FunctionError("the key type {} is not one of rsa, ecdsa and ed25519", kind)
+        raise FunctionError("unknown key type {}: must be rsa, ecdsa or ed25519", kind)
     context.budget.spend(_RSA_STEPS if kind in ("", "rsa") else _CURVE_STEPS)
     return generate_key(kind)
 

@@ -149,7 +149,7 @@ class ExternalFunctions:
     def write_file(self, path: str, user: str, group: str, mode: str, *arguments: str) -> str:
         """Request a write of the last argument. The one before it may hold the flags `append` and `newline`."""
         if not arguments:
-            raise FunctionError("the contents are missing")
+            raise FunctionError("missing the content argument")
         if not re.fullmatch("0*[0-7]{1,10}", mode):
             raise FunctionError('strconv.ParseUint: parsing "{}": invalid syntax', mode)
         if len(self.writes) >= DEPENDENCIES_MAX:
