@@ -7,15 +7,15 @@ from typing import Final
 _WORD: Final = re.compile(r"[^\W\d][\w\-.]*")
 _KEYWORDS: Final = frozenset({"true", "false", "null"})
 _CHARACTER_HINTS: Final = {
-    **dict.fromkeys("“”„‟«»″", 'typographic quotes: use "'),
-    **dict.fromkeys("'‘’‚´", 'a string needs double quotes, "'),  # noqa: RUF001 -- intentional
+    **dict.fromkeys("“”„‟«»″", 'replace typographic quotes with straight double quotes (")'),
+    **dict.fromkeys("'‘’‚´", 'strings must be in double quotes (")'),  # noqa: RUF001 -- intentional
     "`": "remove the Markdown code fence",
 }
 _HCL_HINTS: Final = {
-    ":": "a value comes after =, the settings of a block in { }; YAML is not read",
-    "/": "a path needs double quotes",
+    ":": "use = for values and { } for blocks; YAML is not supported",
+    "/": "paths must be in double quotes",
 }
-_JSON_HINTS: Final = dict.fromkeys("/#", "JSON has no comments")
+_JSON_HINTS: Final = dict.fromkeys("/#", "JSON does not allow comments")
 _COMMENTS: Final = re.compile(r"(?:\s|(?:#|//)[^\n]*|/\*(?s:.*?)\*/)*+")
 
 
@@ -26,9 +26,9 @@ def find_syntax_hint(text: str, offset: int, *, is_json: bool) -> str:
         word = match[0].lower()
         if word in _KEYWORDS and word != match[0]:
             return f"{word} must be lower case"
-        return "" if word in _KEYWORDS else "a string needs double quotes"
+        return "" if word in _KEYWORDS else "strings must be in double quotes"
     if char == "{" and not is_json and (match := _COMMENTS.match(text, 0, offset + 1)) and match.end() == offset:
-        return "if this is JSON: it has no comments, and begins with {"
+        return "JSON does not allow comments and must begin with {"
     hint = _CHARACTER_HINTS.get(char) or (_JSON_HINTS if is_json else _HCL_HINTS).get(char)
     if hint is None and char and char not in '[]{}",=:+-.<' and not char.isdigit():
         hint = f"the character {json.dumps(char, ensure_ascii=not char.isprintable())} is not valid here"

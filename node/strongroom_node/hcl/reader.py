@@ -97,7 +97,7 @@ class _HCLParser(_BaseParser):
         if kind == "LBRACE":
             return self._parse_object()
         raise (
-            self._lexer.build_error("a value is missing at the end of the text")
+            self._lexer.build_error("unexpected end of input, expected a value")
             if kind == "EOF"
             else self._build_token_error(kind)
         )

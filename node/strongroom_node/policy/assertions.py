@@ -87,7 +87,9 @@ def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[
     """
     policies, tests = _parse_files(files)
     if not tests:
-        raise TestsInvalid('no file has a block such as test "name" { policies = ["app"] allow = ["read a/b"] }')
+        raise TestsInvalid(
+            'no tests found; expected a block such as test "name" { policies = ["app"] allow = ["read a/b"] }'
+        )
     failures: list[dict[str, Any]] = []
     assertion_count, policy_set = 0, PolicySet(())
     for test in tests:
@@ -114,7 +116,7 @@ def _warn_of_api_prefix(tests: list[_Test], policies: Mapping[str, Policy]) -> l
     if any(rule.path.startswith("v1/") for policy in policies.values() for rule in policy.rules):
         return []
     return [
-        f'{test.location}: "{text}" has a path with /v1/, which is not part of the paths in policies. Remove it.'
+        f'{test.location}: "{text}" includes the API prefix /v1/, which is not part of policy paths. Remove it.'
         for test in tests
         for _, text in test.body.list_assertions()
         if _API_PREFIX.match(_parse_request(test, text).path)
@@ -148,7 +150,7 @@ def _parse_files(files: Mapping[str, str]) -> tuple[dict[str, Policy], list[_Tes
                 tests += _parse_tests(file, tree)
             elif name in policies or name in IMMUTABLE:
                 origin = f"in {policy_files[name]}" if name in policies else "as a built-in policy"
-                raise TestsInvalid(f'{file}: a policy named "{name}" exists already, {origin}')
+                raise TestsInvalid(f'{file}: a policy named "{name}" already exists {origin}')
             else:
                 policies[name], policy_files[name] = _parse_policy_file(file, name, text, tree), file
         except (hcl.HCLError, PolicyInvalid) as error:
@@ -168,7 +170,7 @@ def _parse_policy_file(file: str, name: str, text: str, tree: hcl.ObjectValue) -
 def _parse_tests(file: str, tree: hcl.ObjectValue) -> Iterator[_Test]:
     for item in tree.items:
         if item.name != "test" or isinstance(item.value, hcl.Literal):
-            raise TestsInvalid(f"{file}:{item.position.line}: a file with tests can hold only test blocks")
+            raise TestsInvalid(f"{file}:{item.position.line}: a test file can contain only test blocks")
     for block in hcl.blocks(tree, "test"):
         test = _Test(file, block.position.line, " ".join(block.labels), _TestBody([]))
         try:
@@ -176,7 +178,7 @@ def _parse_tests(file: str, tree: hcl.ObjectValue) -> Iterator[_Test]:
         except msgspec.ValidationError as error:
             raise TestsInvalid(f"{test.location}: {error}") from None
         if not test.body.list_assertions():
-            raise TestsInvalid(f"{test.location} asserts nothing: add allow or deny")
+            raise TestsInvalid(f"{test.location} has no assertions: add allow or deny")
         yield test
 
 
@@ -188,7 +190,7 @@ def _select_policies(test: _Test, policies: Mapping[str, Policy]) -> tuple[Polic
         elif name in BUILTIN_TEXTS:
             selected.append(Policy(name, ()) if name == ROOT_POLICY else parse_policy(name, BUILTIN_TEXTS[name]))
         else:  # a misspelled name would make every deny assertion pass
-            raise TestsInvalid(f'{test.location}: no file holds the policy "{name}"')
+            raise TestsInvalid(f'{test.location}: policy "{name}" not found in any file')
     return tuple(selected)
 
 

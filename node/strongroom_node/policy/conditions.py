@@ -59,7 +59,7 @@ def _parse_group(stanza: dict[str, Any]) -> ControlGroup:
         for factor in list(_iter_objects(value, "each factor")) or [{}]
     )
     if not factors:
-        raise ConditionInvalid("it needs at least one factor")
+        raise ConditionInvalid("at least one factor is required")
     return ControlGroup(factors, _parse_ttl(stanza.get("ttl")))
 
 
@@ -67,13 +67,13 @@ def _parse_factor(name: str, stanza: dict[str, Any]) -> Factor:
     _check_keys(stanza, _FACTOR_KEYS)
     identities = list(_iter_objects(stanza.get("identity"), "identity"))
     if len(identities) != 1:
-        raise ConditionInvalid(f"factor {json.dumps(name)} needs exactly one identity block")
+        raise ConditionInvalid(f"factor {json.dumps(name)} must have exactly one identity block")
     identity = identities[0]
     _check_keys(identity, _IDENTITY_KEYS)
     group_names = _parse_strings(identity.get("group_names"), "group_names")
     group_ids = _parse_strings(identity.get("group_ids"), "group_ids")
     if not group_names and not group_ids:
-        raise ConditionInvalid(f"factor {json.dumps(name)} needs group_names or group_ids")
+        raise ConditionInvalid(f"factor {json.dumps(name)} must set group_names or group_ids")
     bits = 0
     for capability_name in _parse_strings(stanza.get("controlled_capabilities"), "controlled_capabilities"):
         if capability_name not in _CONTROLLED_BITS:
@@ -85,7 +85,7 @@ def _parse_factor(name: str, stanza: dict[str, Any]) -> Factor:
 def _parse_approvals(value: Any) -> int:
     text = str(value)
     if not (text.isascii() and text.isdigit() and len(text) < 10 and int(text)):
-        raise ConditionInvalid("approvals must be a whole number of at least 1")
+        raise ConditionInvalid("approvals must be a positive integer")
     return int(text)
 
 

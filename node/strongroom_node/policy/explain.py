@@ -219,7 +219,7 @@ def _render_patterns(
             if pattern is None and (rule.capabilities & capability.DENY or rule.has_conditions):
                 pattern = render_with_placeholders(rule.path, identity)
                 if pattern is not None and rule.has_conditions:
-                    reason = "a value of its template has a special character"
+                    reason = "a value in the templated path contains a special character"
                     yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced=reason)
                     continue
             yield policy.name, pattern, rule

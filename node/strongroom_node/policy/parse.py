@@ -188,7 +188,7 @@ def _parse_strings(body: hcl.ObjectValue, name: str) -> Iterator[str]:
         if not isinstance(item.value, hcl.ListValue):
             raise _ParseError(f"At {item.value.position}: {name} must be a list of strings")
         for part in item.value.items:
-            yield _parse_string(part, f"each of {name}")
+            yield _parse_string(part, f"each element of {name}")
 
 
 def _parse_parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, ...]]:

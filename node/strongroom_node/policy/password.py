@@ -81,7 +81,7 @@ def _find_errors(policy: PasswordPolicy) -> Iterator[str]:
 def _parse_rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
     for item in tree.named("rule"):
         if isinstance(item.value, hcl.Literal):
-            raise hcl.HCLError(item.value.position, 'a rule is a block: rule "charset" { ... }')
+            raise hcl.HCLError(item.value.position, 'rule must be a block, such as rule "charset" { ... }')
     for block in hcl.blocks(tree, "rule"):
         kind = block.labels[0] if block.labels else ""
         if kind != "charset":
@@ -99,7 +99,7 @@ def _parse_integer(tree: hcl.ObjectValue, name: str) -> int:
         return 0
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER and isinstance(value.value, int):
         return value.value
-    raise hcl.HCLError(value.position, f"'{name}' must be a whole number")
+    raise hcl.HCLError(value.position, f"'{name}' must be an integer")
 
 
 class PasswordGenerator:

@@ -175,7 +175,7 @@ class PolicyStore:
         if not text:
             raise BadRequest(format_multierror("missing policy"))
         if len(text) > PASSWORD_TEXT_CHARACTERS_MAX:
-            reason = f"a password policy has at most {PASSWORD_TEXT_CHARACTERS_MAX} characters"
+            reason = f"a password policy must have at most {PASSWORD_TEXT_CHARACTERS_MAX} characters"
             raise BadRequest(format_multierror(reason))
         text = decode_text(text)
         try:

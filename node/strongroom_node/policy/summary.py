@@ -16,15 +16,15 @@ _FIXED_SUMMARIES: Final = {
     Reason.ROOT: 'Allowed: the policy "root" allows everything.',
     Reason.NO_POLICY_NEEDED: "Allowed: this path needs no policy.",
     Reason.NO_RULE: "Denied: no rule matches this path.",
-    Reason.INVALID_TOKEN: "Denied: the token is unknown, expired, revoked or used up.",
+    Reason.INVALID_TOKEN: "Denied: the token is unknown, expired, revoked or has no uses remaining.",
     Reason.ENTITY_DISABLED: "Denied: the token's entity is disabled or deleted.",
     Reason.ADDRESS_NOT_ALLOWED: "Denied: the address is outside the token's bound CIDRs.",
 }
 _VIOLATIONS: Final = {
-    "required_parameters": 'required_parameters needs "{}"',
+    "required_parameters": 'required_parameters requires "{}"',
     "denied_parameters": 'denied_parameters forbids "{}" or its value',
     "allowed_parameters": 'allowed_parameters does not allow "{}" or its value',
-    "comparison_limit": '"{}" is too large to compare with so many allowed or denied values',
+    "comparison_limit": '"{}" exceeds the limit on comparisons with allowed or denied values',
     "min_wrapping_ttl": "the response must be wrapped, with a TTL of at least min_wrapping_ttl",
     "max_wrapping_ttl": "the response must be wrapped, with a TTL of at most max_wrapping_ttl",
     "pagination_limit": '"{}" must be between 1 and pagination_limit',

@@ -278,7 +278,7 @@ _CREATE: Final[dict[str, Field]] = {
     "policies": StringList("Policies of the token; defaults to the caller's.", of="/sys/policies/acl", common=True),
     "meta": KeyValue("Metadata that is written to the audit log."),
     "display_name": Text("A name for the token.", common=True),
-    "type": Text("service or batch", options=("service", "batch")),
+    "type": Text("Type of the token: service or batch.", options=("service", "batch")),
     "ttl": DurationText("Initial TTL of the token.", common=True),
     "lease": DurationText("Use ttl.", deprecated=True),
     "explicit_max_ttl": DurationText("Maximum lifetime, regardless of renewals."),
@@ -287,7 +287,7 @@ _CREATE: Final[dict[str, Field]] = {
     "renewable": Bool("Whether the token may be renewed.", default=True),
     "no_parent": Bool("Create an orphan token; requires root or sudo."),
     "no_default_policy": Bool("Omit the default policy."),
-    "entity_alias": Text("The entity alias the token acts for; needs a role that allows it."),
+    "entity_alias": Text("Entity alias to associate with the token; must be allowed by the role."),
 }
 _TOKEN: Final[dict[str, Field]] = {"token": Text("The token.", secret=True)}
 _ACCESSOR: Final[dict[str, Field]] = {"accessor": Text("The token's accessor.")}
@@ -310,7 +310,7 @@ PATHS: Final = (
         where=Where.ANY,
         response_fields=TOKEN_DETAILS,
         namespace_from=NamespaceFrom.TOKEN_OR_CALLER,
-        help="Show a token's properties.",
+        help="Look up a token's properties.",
         title="Look up a token",
     ),
     Path(
@@ -321,7 +321,7 @@ PATHS: Final = (
         where=Where.ANY,
         response_fields=TOKEN_DETAILS,
         namespace_from=NamespaceFrom.CALLER,
-        help="Show the caller's properties.",
+        help="Look up the properties of the caller's token.",
         title="Look up your token",
     ),
     Path(
@@ -330,7 +330,7 @@ PATHS: Final = (
         update=lookup_accessor,
         where=Where.ANY,
         response_fields=TOKEN_DETAILS,
-        help="Show a token's properties by accessor.",
+        help="Look up a token's properties by accessor.",
         title="Look up by accessor",
     ),
     Path(
@@ -356,7 +356,9 @@ PATHS: Final = (
         title="Renew your token",
         offered_if=({"token.renewable": True},),
     ),
-    Path("renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew by accessor."),
+    Path(
+        "renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew a token by accessor."
+    ),
     Path(
         "revoke",
         fields=_TOKEN,
@@ -374,7 +376,13 @@ PATHS: Final = (
         help="Revoke the caller's token and its children.",
         title="Revoke your token",
     ),
-    Path("revoke-accessor", fields=_ACCESSOR, update=revoke_accessor, frees_storage=True, help="Revoke by accessor."),
+    Path(
+        "revoke-accessor",
+        fields=_ACCESSOR,
+        update=revoke_accessor,
+        frees_storage=True,
+        help="Revoke a token by accessor.",
+    ),
     Path(
         "revoke-orphan",
         fields=_TOKEN,

@@ -74,19 +74,19 @@ def format_timestamp(seconds: float) -> str | None:
 
 
 TOKEN_DETAILS: Final[dict[str, Field]] = {
-    "display_name": Text("Name of the token."),
+    "display_name": Text("Display name of the token."),
     "policies": StringList("Policies of the token."),
     "identity_policies": StringList("Policies of the token's entity and its groups."),
     "ttl": Duration("Time until the token expires; 0 if it never does."),
     "creation_ttl": Duration("TTL at creation."),
-    "explicit_max_ttl": Duration("Limit of the lifetime, regardless of renewals."),
+    "explicit_max_ttl": Duration("Maximum lifetime, regardless of renewals."),
     "period": Duration("TTL after each renewal of a periodic token."),
     "creation_time": UnixTime("When the token was created."),
     "path": Text("Path that created the token."),
     "role": Text("Token role that created the token."),
     "type": Text("`service` or `batch`."),
     "meta": Map("Metadata of the token."),
-    "bound_cidrs": StringList("Networks from which the token may be used."),
+    "bound_cidrs": StringList("CIDR blocks from which the token may be used."),
     "entity_id": Text("ID of the token's entity."),
     "accessor": Text("Accessor of the token."),
     "id": Text("The token itself; empty if it was looked up by its accessor.", secret=True),

@@ -70,15 +70,15 @@ FIELDS: Final[dict[str, Field]] = {
     "allowed_policies": StringList(
         "Policies that tokens may have; others are rejected.", of="/sys/policies/acl", common=True
     ),
-    "allowed_policies_glob": StringList("As allowed_policies, with * standing for any characters."),
+    "allowed_policies_glob": StringList("Glob patterns of policies that tokens may have."),
     "disallowed_policies": StringList("Policies that tokens may not have.", of="/sys/policies/acl"),
-    "disallowed_policies_glob": StringList("As disallowed_policies, with * standing for any characters."),
+    "disallowed_policies_glob": StringList("Glob patterns of policies that tokens may not have."),
     "allowed_entity_aliases": StringList("Entity aliases that may be requested; * matches any characters."),
     "orphan": Bool("Whether tokens are orphans."),
     "renewable": Bool("Whether tokens may be renewed.", default=True),
     "path_suffix": Text("Added to the path of tokens, so that they can be revoked by prefix."),
     "token_type": Text(
-        "service, batch, default-service or default-batch",
+        "Type of tokens: service, batch, default-service or default-batch.",
         default="default-service",
         ignores_null=True,
         options=("default-service", "default-batch", "service", "batch"),
@@ -86,7 +86,7 @@ FIELDS: Final[dict[str, Field]] = {
     "token_period": Duration("Renewal period. If set, tokens are periodic and can be renewed indefinitely."),
     "token_explicit_max_ttl": Duration("Maximum lifetime of tokens, counted from their creation."),
     "token_num_uses": Int("Maximum number of uses of a token; 0 means unlimited."),
-    "token_bound_cidrs": StringList("Networks from which tokens may be used."),
+    "token_bound_cidrs": StringList("CIDR blocks from which tokens may be used."),
     "token_no_default_policy": Bool("Whether the default policy is omitted from tokens."),
     "period": Duration("Use token_period.", deprecated=True),
     "explicit_max_ttl": Duration("Use token_explicit_max_ttl.", deprecated=True),

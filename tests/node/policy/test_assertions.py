@@ -54,16 +54,16 @@ def test_policy_tests_can_be_written_in_json():
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (FAILING.replace('"app"', '"ap"'), 't.hcl:2: test "no writes": no file holds the policy "ap"'),
+        (FAILING.replace('"app"', '"ap"'), 't.hcl:2: test "no writes": policy "ap" not found in any file'),
         (FAILING.replace("deny", "denny"), "unknown field `denny`"),
         (FAILING.replace("write ", "fly "), "must be"),
         (FAILING.replace("write secret/data/app/db", ""), "must be"),
         (FAILING.replace("app/db", "app/db junk"), "must be"),
-        ('test "x" { policies = ["app"] }', "asserts nothing"),
-        (FAILING + "\n" + APP, "t.hcl:3: a file with tests can hold only test blocks"),
+        ('test "x" { policies = ["app"] }', "has no assertions"),
+        (FAILING + "\n" + APP, "t.hcl:3: a test file can contain only test blocks"),
         ("test {", "t.hcl: At 1:"),
         ('path "a" { capabilities = ["fly"] }', "t.hcl: failed to parse policy"),
-        ("", "no file has a block"),
+        ("", "no tests found"),
     ],
 )
 def test_invalid_test_file_is_an_error_and_never_passes(text, message):
@@ -72,7 +72,7 @@ def test_invalid_test_file_is_an_error_and_never_passes(text, message):
 
 
 def test_two_policies_with_one_name_are_rejected():
-    with pytest.raises(TestsInvalid, match=r"b/App.json: .* exists already, in a/app.hcl"):
+    with pytest.raises(TestsInvalid, match=r"b/App.json: .* already exists in a/app.hcl"):
         run_policy_tests({"a/app.hcl": APP, "b/App.json": "{}", "t.hcl": PASSING}, 0)
 
 
@@ -91,7 +91,7 @@ def run_command(*arguments):
 def test_path_with_the_v1_prefix_causes_a_warning_unless_a_policy_uses_that_prefix(tmp_path, prefix):
     (tmp_path / "app.hcl").write_text(APP)
     (tmp_path / "t.hcl").write_text(FAILING.replace("write ", f"read {prefix}"))
-    assert 't.hcl:2: test "no writes"' in run_command(tmp_path)[1].partition("has a path with /v1/")[0]
+    assert 't.hcl:2: test "no writes"' in run_command(tmp_path)[1].partition("includes the API prefix /v1/")[0]
     (tmp_path / "app.hcl").write_text('path "v1/other" { capabilities = ["read"] }')
     assert "WARNING" not in run_command(tmp_path)[1]
 

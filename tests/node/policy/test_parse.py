@@ -61,7 +61,7 @@ def test_parse_errors_match_those_of_vault(text, expected):
 def test_typographic_quotes_get_a_hint():
     assert (
         get_parse_error("path \u201cx\u201d {}")
-        == 'failed to parse policy: At 1:6: illegal char; typographic quotes: use "'
+        == 'failed to parse policy: At 1:6: illegal char; replace typographic quotes with straight double quotes (")'
     )
 
 

@@ -37,7 +37,10 @@ LETTERS = 'rule "charset" { charset = "abcde" }'
             "invalid password policy: 1 error occurred:\n\t* specified rules require at least 21 characters but 20 is specified\n\n",
         ),
         ('length = "x" ' + LETTERS, "invalid password policy: At 1:10: 'length' must be a whole number"),
-        ('length = 20 rule = "x"', 'invalid password policy: At 1:20: a rule is a block: rule "charset" { ... }'),
+        (
+            'length = 20 rule = "x"',
+            'invalid password policy: At 1:20: rule must be a block, such as rule "charset" { ... }',
+        ),
         ('length = 20 rule "charset" { charset = 5 }', "invalid password policy: At 1:40: 'charset' must be a string"),
         ("length = 20 {", "invalid password policy: At 1:13: expected: IDENT | STRING got: LBRACE"),
     ],

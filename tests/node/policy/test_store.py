@@ -186,7 +186,7 @@ async def test_password_policy_can_be_written_used_and_deleted(policies):
     for name, bad, reason in [
         ("p", "", "missing policy"),
         ("", text, "missing policy name"),
-        ("p", text + " " * 65536, "a password policy has at most 65536 characters"),
+        ("p", text + " " * 65536, "a password policy must have at most 65536 characters"),
         ("p", "length = 3", "invalid password policy: 1 error occurred:\n\t* no charset specified\n\n"),
     ]:
         with pytest.raises(BadRequest) as raised:

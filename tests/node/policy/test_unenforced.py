@@ -63,7 +63,7 @@ async def test_write_warns_and_explanation_names_the_restriction():
         denial = await node.expect_error("read", "secret/data/x", await node.token("gated"))
         query = {"path": "secret/data/x", "operation": "read", "policies": ["gated"]}
         explanation = (await node.request("update", "sys/explain", "root", query)).data
-    reason = "control_group is invalid (approvals must be a whole number of at least 1)"
+    reason = "control_group is invalid (approvals must be a positive integer)"
     assert written.warnings == [f'path "secret/data/x": {reason}, so this rule denies all access']
     assert isinstance(denial, PermissionDenied)
     assert explanation["summary"] == (f'Denied by policy "gated", line 1: {reason}, so the rule denies all access.')
