@@ -31,7 +31,7 @@ class FileOptions:
     new_file_mode: int = 0o644
     user: str = ""
     group: str = ""
-    keeps_owner: bool = False
+    preserve_owner: bool = False
     """Whether an unset user or group is inherited from the existing file, whose creator can then read the new one."""
     backup: bool = False
     create_directories: bool = True
@@ -54,7 +54,7 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
     if options.create_directories:
         path.parent.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
     mode = options.mode or (options.new_file_mode if existing is None else _get_permissions(existing))
-    with _stage_file(path, contents, mode, existing if options.keeps_owner else None, (uid, gid)):
+    with _stage_file(path, contents, mode, existing if options.preserve_owner else None, (uid, gid)):
         if options.backup and existing is not None and not path.is_symlink():  # a link's target stays as it is
             _back_up(path)
     return True

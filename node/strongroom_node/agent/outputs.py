@@ -32,7 +32,7 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
             mode=config.perms,
             user=config.user,
             group=config.group,
-            keeps_owner=True,
+            preserve_owner=True,
             backup=config.backup,
             create_directories=config.create_dest_dirs,
         )

@@ -154,7 +154,9 @@ class Renderer:
         ready_jobs = [job for job in self._jobs if job.result is not None and not job.needs_evaluation]
         bursts = [job.burst for job in ready_jobs if job.burst is not None and job.loaded_template.config.wait is None]
         shared_burst = (
-            Burst(min(burst.first for burst in bursts), max(burst.latest for burst in bursts)) if bursts else None
+            Burst(min(burst.first_change_at for burst in bursts), max(burst.last_change_at for burst in bursts))
+            if bursts
+            else None
         )
         deadlines = []
         for job in ready_jobs:

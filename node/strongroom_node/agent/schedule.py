@@ -98,14 +98,14 @@ def _get_seconds(data: Mapping[str, Any], name: str) -> float:
 class Burst:
     """A series of changes that is being debounced: the times of its first and its latest change."""
 
-    first: float
-    latest: float
+    first_change_at: float
+    last_change_at: float
 
     def compute_deadline(self, wait: Wait) -> float:
         """Return when to act: after `wait.min` without a change, but at most `wait.max` after the first."""
-        return min(self.latest + wait.min, self.first + wait.max)
+        return min(self.last_change_at + wait.min, self.first_change_at + wait.max)
 
 
 def extend_burst(burst: Burst | None, now: float) -> Burst:
     """Record a change."""
-    return Burst(now if burst is None else burst.first, now)
+    return Burst(now if burst is None else burst.first_change_at, now)

@@ -14,12 +14,12 @@ _PAGE_SIZE: Final = 256
 
 
 class CarriedLockout(msgspec.Struct, frozen=True):
-    """A user's lockout, which expires at `until`, in Unix seconds."""
+    """A user's lockout, which expires at `locked_until`, in Unix seconds."""
 
     namespace_id: str
     accessor: str
     alias: str
-    until: float
+    locked_until: float = msgspec.field(name="until")
 
 
 _decode_lockout: Final = msgspec.msgpack.Decoder(CarriedLockout).decode
@@ -36,7 +36,7 @@ class CarriedLockouts:
         """Store a lockout, unless another spelling of its alias is locked out for longer."""
         key = _build_key(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
         stored = tx.at(self._view).get(key)
-        if stored is None or _decode_lockout(stored).until < lockout.until:
+        if stored is None or _decode_lockout(stored).locked_until < lockout.locked_until:
             tx.at(self._view).put(key, msgspec.msgpack.encode(lockout))
 
     async def load(self, tables: LockoutTables, now: float) -> None:
@@ -44,7 +44,7 @@ class CarriedLockouts:
         while self._loaded_lockouts:  # another node may have unlocked these users since
             lockout = self._loaded_lockouts.pop()
             user = build_user_key(lockout.accessor, lockout.alias)
-            if tables.locked.get_users(lockout.namespace_id).get(user) == lockout.until:
+            if tables.locked.get_users(lockout.namespace_id).get(user) == lockout.locked_until:
                 tables.locked.pop(lockout.namespace_id, user)
         after = ""
         while keys := self._view.walk("", after, _PAGE_SIZE):
@@ -59,10 +59,10 @@ class CarriedLockouts:
         if stored is None:
             return  # an unlock is in flight
         lockout = _decode_lockout(stored)
-        if lockout.until <= now:
+        if lockout.locked_until <= now:
             tx.delete(key)
             return
-        tables.locked.put(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias), lockout.until)
+        tables.locked.put(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias), lockout.locked_until)
         self._loaded_lockouts.append(lockout)
 
     async def delete(self, namespace_id: str, accessor: str, alias: str) -> None:

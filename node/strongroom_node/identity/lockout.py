@@ -73,12 +73,12 @@ class LoginFailures:
     """The number of failed logins, and the time of the last one (Unix seconds)."""
 
     count: int
-    last: float
+    last_failure_at: float
 
 
 def count_failure(rule: LockoutRule, previous: LoginFailures | None, now: float) -> LoginFailures:
     """Add one failure to the count, or restart the count if the counter reset interval has passed."""
-    if previous is None or now - previous.last >= rule.counter_reset:
+    if previous is None or now - previous.last_failure_at >= rule.counter_reset:
         return LoginFailures(1, now)
     return LoginFailures(previous.count + 1, now)
 

@@ -70,7 +70,7 @@ class ACL:
         "_own_exact",
         "_own_wildcards",
         "_shared",
-        "expires",
+        "expires_at",
         "is_root",
         "on_growth",
     )
@@ -86,8 +86,8 @@ class ACL:
     ) -> None:
         """Combine the tables. `conditional` has the rules of each policy with conditions; `_build_acl` derives it."""
         self.is_root = is_root
-        expiries = (shared.expires, own.expires, *(denial.expires for denial in denials))
-        self.expires: float = min((expiry for expiry in expiries if expiry), default=0.0)
+        expiries = (shared.expires_at, own.expires_at, *(denial.expires_at for denial in denials))
+        self.expires_at: float = min((expiry for expiry in expiries if expiry), default=0.0)
         """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
         self._conditional_acls = conditional
@@ -143,7 +143,7 @@ class ACL:
         """Compile the ACL for a spelling without caching anything, so that a thread can do it."""
         shared = self._shared.spellings.get(spelling) or self._shared.compile_spelling(spelling).index_conditions()
         own = self._own if self._own is _EMPTY_TABLE else self._own.compile_spelling(spelling, shared)
-        denials = (WildcardDenial(spelling.canonicalize(denial.pattern), denial.expires) for denial in self._denials)
+        denials = (WildcardDenial(spelling.canonicalize(denial.pattern), denial.expires_at) for denial in self._denials)
         return _build_acl(shared, own, tuple(denials))
 
     def add_spelling(self, spelling: Spelling, acl: "ACL") -> "ACL":
@@ -338,13 +338,13 @@ class PolicySet:
         if self.is_root:
             return ROOT
         shared = self._shared
-        if shared is None or (shared.expires and now >= shared.expires):
+        if shared is None or (shared.expires_at and now >= shared.expires_at):
             untemplated_rules = (resolved for resolved in _iter_rules(self._effective) if not resolved[2].is_templated)
             shared = self._shared = RuleTable(untemplated_rules, now).index_conditions()
         if not self.templated:
             return _build_acl(shared)
         rendered, denials = render_rules(self.templated, identity)
-        denials = tuple(denial for denial in denials if not denial.expires or now < denial.expires)
+        denials = tuple(denial for denial in denials if not denial.expires_at or now < denial.expires_at)
         return _build_acl(shared, RuleTable(rendered, now, shared), denials)
 
 

@@ -120,7 +120,7 @@ class ACLCache:
         entry = cached.acls.get("" if identity is None else identity.id)
         if entry is not None and (entry[0] is identity or entry[0] == identity):
             acl = entry[1]
-            if not acl.expires or self._now() < acl.expires:
+            if not acl.expires_at or self._now() < acl.expires_at:
                 return acl
         if not inline:
             _reject_large_inline_compile(cached.policy_set.policies)

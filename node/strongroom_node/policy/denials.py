@@ -18,12 +18,12 @@ class WildcardDenial:
     of value therefore grants more access than another.
     """
 
-    __slots__ = ("_expression", "_is_prefix", "_parts", "expires", "pattern", "permission")
+    __slots__ = ("_expression", "_is_prefix", "_parts", "expires_at", "pattern", "permission")
 
-    def __init__(self, pattern: str, expires: float = 0.0) -> None:
-        """Compile `pattern`, which has `PLACEHOLDER` for each unusable value. `expires` is the rule's expiry."""
+    def __init__(self, pattern: str, expires_at: float = 0.0) -> None:
+        """Compile `pattern`, which has `PLACEHOLDER` for each unusable value. `expires_at` is the rule's expiry."""
         self.pattern = pattern
-        self.expires = expires
+        self.expires_at = expires_at
         self.permission = Permission(pattern, capability.DENY)
         self._is_prefix = pattern.endswith("*")
         self._parts = pattern.removesuffix("*").split("/")

@@ -205,7 +205,7 @@ def _classify_rules(
             if path.startswith(rule.path.partition("{{")[0]):
                 unrendered.append((name, rule.path, rule))
         elif matches_pattern(canonical := query.canonicalize(pattern), operation, path):
-            (expired if 0 < rule.expires <= now else matching_rules).append((name, canonical, rule))
+            (expired if 0 < rule.expires_at <= now else matching_rules).append((name, canonical, rule))
     return tuple(matching_rules), tuple(expired), tuple(unrendered)
 
 
@@ -267,7 +267,7 @@ def _find_next_expiry_by_pattern(
     """Return, by pattern, the next time at which one of its rules expires."""
     expiries: dict[str, float] = {}
     for _, pattern, rule in _render_patterns(policies, identity):
-        if pattern is not None and rule.expires > now:
+        if pattern is not None and rule.expires_at > now:
             canonical = query.canonicalize(pattern)
-            expiries[canonical] = min(rule.expires, expiries.get(canonical, rule.expires))
+            expiries[canonical] = min(rule.expires_at, expiries.get(canonical, rule.expires_at))
     return expiries

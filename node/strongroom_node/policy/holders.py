@@ -74,7 +74,7 @@ def decide_access(
         if access in accesses:
             return access
     required = sum({capability.REQUIRED[operation] for operation in query.operations})
-    rules = (rule for policy in policies for rule in policy.rules if not 0 < rule.expires <= now)
+    rules = (rule for policy in policies for rule in policy.rules if not 0 < rule.expires_at <= now)
     if identity is None and any(rule.is_templated and rule.capabilities & required for rule in rules):
         return Access.TEMPLATED
     return None

@@ -113,17 +113,17 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[
         if names <= _COMMON_KEYS:
             return PathRule(path, bits, line=line)
         if bits & capability.DENY:
-            return PathRule(path, capability.DENY, expires=_parse_expiration(body), line=line)
+            return PathRule(path, capability.DENY, expires_at=_parse_expiration(body), line=line)
         rule = PathRule(
             path,
             bits,
-            allowed=_parse_parameters(body, "allowed_parameters"),
-            denied=_parse_parameters(body, "denied_parameters"),
-            required=tuple(_parse_strings(body, "required_parameters")),
+            allowed_parameters=_parse_parameters(body, "allowed_parameters"),
+            denied_parameters=_parse_parameters(body, "denied_parameters"),
+            required_parameters=tuple(_parse_strings(body, "required_parameters")),
             min_wrapping_ttl=_parse_ttl(body, "min_wrapping_ttl"),
             max_wrapping_ttl=_parse_ttl(body, "max_wrapping_ttl"),
             page_limit=_parse_page_limit(body),
-            expires=_parse_expiration(body),
+            expires_at=_parse_expiration(body),
             line=line,
         )
     except _ParseError as error:
@@ -156,7 +156,7 @@ def _deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> PathRule:
     If the rule were merely dropped, another policy or a broader pattern would grant the access without the condition.
     """
     warnings.append(f"path {_quote_string(rule.path)}: {reason}, so this rule denies all access")
-    return PathRule(rule.path, capability.DENY, expires=rule.expires, line=rule.line, unenforced=reason)
+    return PathRule(rule.path, capability.DENY, expires_at=rule.expires_at, line=rule.line, unenforced=reason)
 
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:

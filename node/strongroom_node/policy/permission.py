@@ -81,10 +81,10 @@ class Permission:
 
     pattern: str = ""
     bits: int = 0
-    allowed: dict[str, deque[Any]] = field(default_factory=dict)
-    denied: dict[str, deque[Any]] = field(default_factory=dict)
-    required: dict[str, None] = field(default_factory=dict)
-    """An ordered set of names. Thousands of rules may each add to it, and to `allowed` and `denied`."""
+    allowed_parameters: dict[str, deque[Any]] = field(default_factory=dict)
+    denied_parameters: dict[str, deque[Any]] = field(default_factory=dict)
+    required_parameters: dict[str, None] = field(default_factory=dict)
+    """An ordered set of names. Thousands of rules may each add to it, and to the allowed and denied parameters."""
     min_wrapping_ttl: float = 0.0
     max_wrapping_ttl: float = 0.0
     page_limit: int = 0
@@ -102,9 +102,9 @@ class Permission:
         """Return a copy into which more rules can be merged."""
         return replace(
             self,
-            allowed={name: values.copy() for name, values in self.allowed.items()},
-            denied={name: values.copy() for name, values in self.denied.items()},
-            required=dict(self.required),
+            allowed_parameters={name: values.copy() for name, values in self.allowed_parameters.items()},
+            denied_parameters={name: values.copy() for name, values in self.denied_parameters.items()},
+            required_parameters=dict(self.required_parameters),
             grants=dict(self.grants),
             event_types=dict(self.event_types),
             decisions={},
@@ -121,10 +121,10 @@ class Permission:
         for bit in capability.BITS.values():
             if rule.capabilities & bit and policy not in self.grants.get(bit, ()):
                 self.grants[bit] = (*self.grants.get(bit, ()), policy)
-        _merge_parameters(self.allowed, rule.allowed)
-        _merge_parameters(self.denied, rule.denied)
+        _merge_parameters(self.allowed_parameters, rule.allowed_parameters)
+        _merge_parameters(self.denied_parameters, rule.denied_parameters)
         self.event_types.update(dict.fromkeys(rule.subscribe_event_types))
-        self.required.update(dict.fromkeys(rule.required))
+        self.required_parameters.update(dict.fromkeys(rule.required_parameters))
         self.min_wrapping_ttl = _choose_lower_limit(self.min_wrapping_ttl, rule.min_wrapping_ttl)
         self.max_wrapping_ttl = _choose_lower_limit(self.max_wrapping_ttl, rule.max_wrapping_ttl)
         self.page_limit = int(_choose_lower_limit(self.page_limit, rule.page_limit))
@@ -147,15 +147,17 @@ class Permission:
     def _deny_all(self) -> None:
         self.bits = capability.DENY
         self.event_types = {}
-        self.allowed, self.denied, self.required, self.grants = {}, {}, {}, {}
+        self.allowed_parameters, self.denied_parameters, self.required_parameters, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
         self.control_groups = self.mfa_methods = ()
 
     def estimate_bytes(self) -> int:
         """Estimate the memory of the permission. A table holds its pattern up to three times."""
-        constraints = (*self.allowed.values(), *self.denied.values())
-        parameter_bytes = _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(self.required)
+        constraints = (*self.allowed_parameters.values(), *self.denied_parameters.values())
+        parameter_bytes = (
+            _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(self.required_parameters)
+        )
         return _PERMISSION_BYTES + 3 * len(self.pattern) + parameter_bytes + 50 * len(self.event_types)
 
     def is_constrained(self, operation: Operation) -> bool:
@@ -164,7 +166,9 @@ class Permission:
             return True
         if operation in _PAGED_OPERATIONS:
             return bool(self.page_limit)
-        return operation in _OPERATIONS_WITH_PARAMETERS and bool(self.allowed or self.denied or self.required)
+        return operation in _OPERATIONS_WITH_PARAMETERS and bool(
+            self.allowed_parameters or self.denied_parameters or self.required_parameters
+        )
 
     def _build_decision(self, operation: Operation, *, allowed: bool) -> Decision:
         return Decision(
@@ -196,7 +200,9 @@ class Permission:
         if self.max_wrapping_ttl and (not has_wrap or wrap_ttl > self.max_wrapping_ttl):
             return Violation("max_wrapping_ttl")
         if operation in _OPERATIONS_WITH_PARAMETERS:
-            return parameters.find_violation(data, self.allowed, self.denied, self.required, fields)
+            return parameters.find_violation(
+                data, self.allowed_parameters, self.denied_parameters, self.required_parameters, fields
+            )
         if operation in _PAGED_OPERATIONS and not self._is_page_permitted(data):
             return Violation("pagination_limit", "limit")
         return None
@@ -207,7 +213,7 @@ class Permission:
             return True
         limit = data.get("limit")
         if limit is None:
-            return not any(name.lower() == "limit" for name in self.required)
+            return not any(name.lower() == "limit" for name in self.required_parameters)
         try:
             return limit == "max" or 0 < int(limit) <= self.page_limit
         except (TypeError, ValueError):
@@ -220,12 +226,12 @@ class Permission:
             description["min_wrapping_ttl"] = int(self.min_wrapping_ttl)
         if self.max_wrapping_ttl:
             description["max_wrapping_ttl"] = int(self.max_wrapping_ttl)
-        if self.allowed:
-            description["allowed_parameters"] = {name: list(values) for name, values in self.allowed.items()}
-        if self.denied:
-            description["denied_parameters"] = {name: list(values) for name, values in self.denied.items()}
-        if self.required:
-            description["required_parameters"] = list(self.required)
+        if self.allowed_parameters:
+            description["allowed_parameters"] = {name: list(values) for name, values in self.allowed_parameters.items()}
+        if self.denied_parameters:
+            description["denied_parameters"] = {name: list(values) for name, values in self.denied_parameters.items()}
+        if self.required_parameters:
+            description["required_parameters"] = list(self.required_parameters)
         if self.event_types:
             description["subscribe_event_types"] = list(self.event_types)
         if self.control_groups:

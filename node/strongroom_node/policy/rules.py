@@ -49,13 +49,13 @@ class PathRule:
     path: str
     """The path as written, without a leading slash. It may contain templates."""
     capabilities: int
-    allowed: ParameterValues = field(default_factory=dict)
-    denied: ParameterValues = field(default_factory=dict)
-    required: tuple[str, ...] = ()
+    allowed_parameters: ParameterValues = field(default_factory=dict)
+    denied_parameters: ParameterValues = field(default_factory=dict)
+    required_parameters: tuple[str, ...] = ()
     min_wrapping_ttl: float = 0.0
     max_wrapping_ttl: float = 0.0
     page_limit: int = 0
-    expires: float = 0.0
+    expires_at: float = 0.0
     """Unix time at which the rule expires; 0 for never."""
     line: int = field(default=0, compare=False)
     """The line of the policy on which the block starts."""

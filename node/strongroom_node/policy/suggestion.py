@@ -17,27 +17,27 @@ def is_literal_pattern(path: str) -> bool:
     return not has_wildcard and not any(delimiter in path for delimiter in ("{{", "}}", "${"))
 
 
-def format_rule(path: str, capabilities: int, constraints: Permission, expires: float = 0.0) -> str:
+def format_rule(path: str, capabilities: int, constraints: Permission, expires_at: float = 0.0) -> str:
     """Format a rule with these capability bits, the constraints of a permission, and an expiry in Unix seconds."""
     names = [name for name, bit in BITS.items() if capabilities & bit]
     lines = [f"capabilities = {_format_value(names)}", *_format_constraints(constraints)]
-    if expires:
-        lines.append(f'expiration = "{_format_expiration(expires)}"')
+    if expires_at:
+        lines.append(f'expiration = "{_format_expiration(expires_at)}"')
     return "\n".join([f"path {_format_value(path)} {{", *(f"  {line}" for line in lines), "}"])
 
 
-def _format_expiration(expires: float) -> str:
+def _format_expiration(expires_at: float) -> str:
     try:
-        return datetime.fromtimestamp(expires, UTC).isoformat().replace("+00:00", "Z")
+        return datetime.fromtimestamp(expires_at, UTC).isoformat().replace("+00:00", "Z")
     except (ValueError, OverflowError, OSError):  # given as Unix seconds, beyond the year 9999
-        return str(int(expires)) if math.isfinite(expires) else "9999-12-31T23:59:59Z"
+        return str(int(expires_at)) if math.isfinite(expires_at) else "9999-12-31T23:59:59Z"
 
 
 def _format_constraints(permission: Permission) -> Iterator[str]:
-    yield from _format_parameters("allowed_parameters", permission.allowed)
-    yield from _format_parameters("denied_parameters", permission.denied)
-    if permission.required:
-        yield f"required_parameters = {_format_value(list(permission.required))}"
+    yield from _format_parameters("allowed_parameters", permission.allowed_parameters)
+    yield from _format_parameters("denied_parameters", permission.denied_parameters)
+    if permission.required_parameters:
+        yield f"required_parameters = {_format_value(list(permission.required_parameters))}"
     if permission.min_wrapping_ttl:
         yield f'min_wrapping_ttl = "{format_duration(permission.min_wrapping_ttl)}"'
     if permission.max_wrapping_ttl:

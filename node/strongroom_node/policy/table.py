@@ -31,7 +31,7 @@ class RuleTable:
         "_segments",
         "conditional",
         "exact",
-        "expires",
+        "expires_at",
         "rules",
         "size_bytes",
         "spellings",
@@ -39,7 +39,7 @@ class RuleTable:
 
     def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: "RuleTable | None" = None) -> None:
         """Compile the rules that have not expired at `now` (Unix seconds)."""
-        self.expires: float = 0.0
+        self.expires_at: float = 0.0
         """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
         self._patterns: dict[str, Permission] = {}
         self.rules: list[ResolvedRule] = []
@@ -47,10 +47,10 @@ class RuleTable:
         """The results of `compile_spelling` that the ACLs with this table share."""
         base_patterns = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
-            if rule.expires:
-                if now >= rule.expires:
+            if rule.expires_at:
+                if now >= rule.expires_at:
                     continue
-                self.expires = min(self.expires, rule.expires) if self.expires else rule.expires
+                self.expires_at = min(self.expires_at, rule.expires_at) if self.expires_at else rule.expires_at
             self.rules.append((policy, path, rule))
             permission = self._patterns.get(path)
             if permission is None:

@@ -98,7 +98,7 @@ def render_rules(
             continue
         is_restriction = rule.capabilities & capability.DENY or rule.has_conditions
         if is_restriction and (pattern := render_with_placeholders(text, identity)) is not None:
-            denials.append(WildcardDenial(pattern, rule.expires))
+            denials.append(WildcardDenial(pattern, rule.expires_at))
     return rendered, tuple(denials)
 
 

@@ -65,7 +65,7 @@ def test_owner_and_mode_are_set_before_the_rename_and_kept_afterwards(tmp_path, 
 
     monkeypatch.setattr(os, "replace", observe)
     replace_file(path, b"one", FileOptions(mode=0o440, user="1234", group="4321"))
-    replace_file(path, b"two", FileOptions(keeps_owner=True))
+    replace_file(path, b"two", FileOptions(preserve_owner=True))
     assert seen == [(1234, 4321, 0o440)] * 2
 
 
@@ -130,7 +130,7 @@ def test_the_backup_has_its_owner_before_the_rename_and_is_never_setuid(tmp_path
         rename(source, target)
 
     monkeypatch.setattr(os, "replace", observe)
-    replace_file(path, b"new", FileOptions(backup=True, keeps_owner=True))
+    replace_file(path, b"new", FileOptions(backup=True, preserve_owner=True))
     assert seen == [(1234, 0o755)] * 2
 
 

@@ -257,7 +257,7 @@ def test_expired_rule_is_dropped_and_the_next_expiry_is_reported():
     acl = compile_acl(text, now=150.0)
     assert acl.capabilities("a") == ["deny"]
     assert acl.capabilities("b") == ["read"]
-    assert acl.expires == 200.0
+    assert acl.expires_at == 200.0
 
 
 def test_resultant_acl_lists_exact_and_glob_paths():

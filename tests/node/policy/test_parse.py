@@ -94,8 +94,8 @@ def test_rules_are_parsed_with_all_their_settings():
     assert none.capabilities == 0
     assert denied.capabilities == c.DENY
     assert (wrapped.min_wrapping_ttl, wrapped.max_wrapping_ttl) == (60.0, 7200.0)
-    assert wrapped.allowed == {"foo": ("a", 1, True, "b")}
-    assert wrapped.required == ("bar",)
+    assert wrapped.allowed_parameters == {"foo": ("a", 1, True, "b")}
+    assert wrapped.required_parameters == ("bar",)
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_hcl_and_json_variants_parse_to_the_same_rule(text):
 
 def test_json_rule_with_only_nested_objects_is_parsed():
     (rule,) = parse_policy("p", '{"path": {"x": {"allowed_parameters": {"a": []}}}}').rules
-    assert rule.allowed == {"a": ()}
+    assert rule.allowed_parameters == {"a": ()}
 
 
 def test_invalid_mfa_methods_value_is_parsed_with_a_warning():

@@ -117,7 +117,7 @@ def test_deny_with_an_unsafe_template_value_still_expires():
     )
     policy, caller = parse_policy("p", text), IdentityContext("e", "ann", metadata={"team": "a/b"})
     assert compile_policies([policy], 99.0, caller).capabilities("kv/a/b") == ["deny"]
-    assert compile_policies([policy], 99.0, caller).expires == 100.0
+    assert compile_policies([policy], 99.0, caller).expires_at == 100.0
     assert compile_policies([policy], 100.0, caller).capabilities("kv/a/b") == ["read"]
 
 

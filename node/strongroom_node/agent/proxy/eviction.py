@@ -27,7 +27,7 @@ class Eviction:
     value: str = field(default="", repr=False)
     namespace: str = ""
     """Only for `request_path`."""
-    keeps_children: bool = False
+    orphan_children: bool = False
     """Whether the child tokens of a token stay valid, as after `revoke-orphan`."""
 
 
@@ -65,7 +65,7 @@ def _parse_token_revocation(request: ProxyRequest, variant: str, path_value: str
     if variant == "-accessor":
         return Eviction("token_accessor", _get_string(request.parse_body(), "accessor") or path_value)
     token = _get_string(request.parse_body(), "token") or path_value
-    return Eviction("token", token, keeps_children=variant == "-orphan")
+    return Eviction("token", token, orphan_children=variant == "-orphan")
 
 
 def _get_string(body: Mapping[str, Any], name: str) -> str:

@@ -136,7 +136,7 @@ class LeaseCache:
             for record in self.list_records():
                 if record.creator == eviction.value:
                     record.withdraw()
-                if record.owner == eviction.value and record.token and eviction.keeps_children:
+                if record.owner == eviction.value and record.token and eviction.orphan_children:
                     record.owner = ""
                 elif record.owner == eviction.value:
                     records.append(record)

@@ -39,7 +39,7 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     """A login in progress. `client_nonce` is a hash, or empty if the client sent none."""
 
     id: bytes
-    expires: int
+    expires_at: int = msgspec.field(name="expires")
     role: str
     redirect_uri: str
     client_nonce: str
@@ -56,7 +56,7 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     @property
     def storage_key(self) -> str:
         """Return the storage key that marks this login as completed."""
-        return f"{STATES}{self.expires:016x}/{self.id.hex()}"
+        return f"{STATES}{self.expires_at:016x}/{self.id.hex()}"
 
 
 def create_state(
@@ -104,7 +104,7 @@ def decode_state(key: bytes, text: str, now: float) -> OAuthState | None:
     if not hmac.compare_digest(mac, _compute_mac(key, b"state", packed)):
         return None
     state = msgspec.msgpack.decode(packed, type=OAuthState)
-    return state if now < state.expires else None
+    return state if now < state.expires_at else None
 
 
 def derive_secret(key: bytes, purpose: str, value: bytes) -> str:

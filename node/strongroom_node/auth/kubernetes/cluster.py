@@ -22,9 +22,9 @@ def connect(config: Config, caller_token: str, namespace: Namespace) -> Kubernet
 
     Only a mount of the root namespace gets the pod's credentials: a tenant could have its token sent to any host.
     """
-    may_use_pod = config.is_local_allowed and namespace.is_root
+    may_use_pod = config.allow_local_ca_jwt and namespace.is_root
     client = create_client(
-        config.host, config.ca_cert, config.reviewer, setting="token_reviewer_jwt", may_use_pod=may_use_pod
+        config.host, config.ca_cert, config.token_reviewer_jwt, setting="token_reviewer_jwt", may_use_pod=may_use_pod
     )
     return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER_TOKEN_SOURCE)
 

@@ -20,10 +20,10 @@ def _describe_config(config: Config) -> dict[str, Any]:
         "kubernetes_ca_cert": config.ca_cert,
         "pem_keys": list(config.pem_keys),
         "issuer": config.issuer,
-        "disable_iss_validation": not config.checks_issuer,
-        "disable_local_ca_jwt": not config.is_local_allowed,
-        "token_reviewer_jwt_set": bool(config.reviewer),
-        "use_annotations_as_alias_metadata": config.uses_annotations,
+        "disable_iss_validation": not config.validate_issuer,
+        "disable_local_ca_jwt": not config.allow_local_ca_jwt,
+        "token_reviewer_jwt_set": bool(config.token_reviewer_jwt),
+        "use_annotations_as_alias_metadata": config.use_annotations,
     }
 
 
@@ -43,12 +43,12 @@ def build_config(_before: Config | None, request: Request) -> Config:
     return Config(
         host=host,
         ca_cert=request.get("kubernetes_ca_cert", ""),
-        reviewer=request.get("token_reviewer_jwt", ""),
+        token_reviewer_jwt=request.get("token_reviewer_jwt", ""),
         pem_keys=tuple(pem_keys),
         issuer=request.get("issuer", ""),
-        checks_issuer=not request.get("disable_iss_validation", True),
-        is_local_allowed=not request.get("disable_local_ca_jwt", False),
-        uses_annotations=request.get("use_annotations_as_alias_metadata", False),
+        validate_issuer=not request.get("disable_iss_validation", True),
+        allow_local_ca_jwt=not request.get("disable_local_ca_jwt", False),
+        use_annotations=request.get("use_annotations_as_alias_metadata", False),
     )
 
 

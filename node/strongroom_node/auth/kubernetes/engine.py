@@ -13,17 +13,17 @@ ALIAS_SOURCE_NAME: Final = "serviceaccount_name"
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Connection settings. `reviewer` is the API bearer token; if empty, the pod's own or the caller's is used."""
+    """Connection settings. Without `token_reviewer_jwt`, the local pod's token or the login JWT is used."""
 
     host: str
     ca_cert: str = ""
-    reviewer: str = ""
+    token_reviewer_jwt: str = msgspec.field(name="reviewer", default="")
     pem_keys: tuple[str, ...] = ()
     issuer: str = ""
-    checks_issuer: bool = False
-    is_local_allowed: bool = True
+    validate_issuer: bool = msgspec.field(name="checks_issuer", default=False)
+    allow_local_ca_jwt: bool = msgspec.field(name="is_local_allowed", default=True)
     """Whether the token and CA of this node's pod may be used: the inverse of `disable_local_ca_jwt`."""
-    uses_annotations: bool = False
+    use_annotations: bool = msgspec.field(name="uses_annotations", default=False)
 
     def __repr__(self) -> str:
         """Omit the token reviewer JWT."""

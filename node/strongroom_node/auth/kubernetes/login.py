@@ -47,7 +47,7 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     await review_token(cluster, token, account, role.audience)
     if not await _is_namespace_allowed(cluster, account, role):
         raise PermissionDenied("namespace not authorized")
-    annotations = await fetch_alias_metadata(cluster, account) if config.uses_annotations else {}
+    annotations = await fetch_alias_metadata(cluster, account) if config.use_annotations else {}
     require_unchanged((role, config), (engine.get_role(name), engine.get_config()))
     return Response(login=_build_login(name, role, account, token, annotations))
 

@@ -87,7 +87,7 @@ async def test_lease_is_not_served_at_the_moment_of_its_expiry(cache, clock):
     ("eviction", "is_evicted"),
     [
         (Eviction("token", "auto"), True),
-        (Eviction("token", "auto", keeps_children=True), True),
+        (Eviction("token", "auto", orphan_children=True), True),
         (Eviction("token", "other"), False),
         (Eviction("token_accessor", ""), False),
         (Eviction("lease", "db/creds/a/1"), True),

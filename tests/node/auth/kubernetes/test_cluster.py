@@ -15,17 +15,23 @@ async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_ac
     address = cluster.address
     token = cluster.token()
     account = ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))
-    with_reviewer = connect(Config(host=address, reviewer=REVIEWER, is_local_allowed=False), "", ROOT_NAMESPACE)
+    with_reviewer = connect(
+        Config(host=address, token_reviewer_jwt=REVIEWER, allow_local_ca_jwt=False), "", ROOT_NAMESPACE
+    )
     await review_token(with_reviewer, token, account, "")
     await review_token(with_reviewer, token, account, AUDIENCE)
-    await review_token(connect(Config(host=address, is_local_allowed=False), token, ROOT_NAMESPACE), token, account, "")
+    await review_token(
+        connect(Config(host=address, allow_local_ca_jwt=False), token, ROOT_NAMESPACE), token, account, ""
+    )
     with pytest.raises(PermissionDenied):
         await review_token(with_reviewer, "unknown", account, "")
     with pytest.raises(PermissionDenied):
         await review_token(with_reviewer, token, ServiceAccount("prod", "job", account.uid), "")
     with pytest.raises(PermissionDenied):
         await review_token(
-            connect(Config(host=address, is_local_allowed=False), "unknown", ROOT_NAMESPACE), "unknown", account, ""
+            connect(Config(host=address, allow_local_ca_jwt=False), "unknown", ROOT_NAMESPACE), "unknown", account, ""
         )
     with pytest.raises(UpstreamFailed):
-        await review_token(connect(Config(host=address, reviewer="old"), "", ROOT_NAMESPACE), token, account, "")
+        await review_token(
+            connect(Config(host=address, token_reviewer_jwt="old"), "", ROOT_NAMESPACE), token, account, ""
+        )
