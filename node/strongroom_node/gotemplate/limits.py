@@ -41,7 +41,7 @@ class Budget:
         """Deduct steps. Raises FunctionError if there are not enough."""
         self._steps_left -= steps
         if self._steps_left < 0:
-            raise FunctionError(f"the template exceeds the limit of {self._steps_max:,} evaluation steps")
+            raise FunctionError(f"the template takes more than {self._steps_max:,} steps")
 
     def require(self, steps: int) -> None:
         """Raise FunctionError unless this many steps are left. Nothing is deducted otherwise."""

@@ -260,7 +260,7 @@ async def test_entity_above_the_group_limit_keeps_all_policies_but_cannot_join_m
 
     created = await run_in_transaction(identity, add_to_many_groups)
     assert len(identity.get_policies(entity_id)) == len(created)
-    with pytest.raises(BadRequest, match="is in 4096 groups already"):
+    with pytest.raises(BadRequest, match="has reached the limit of 4096 group memberships"):
         await create_group(identity, "more", members=[entity_id])
     await run_in_transaction(identity, lambda tx: set_members(tx, created[0].id, [entity_id]))
     await run_in_transaction(identity, lambda tx: set_members(tx, created[0].id, []))
@@ -273,7 +273,7 @@ async def test_number_of_ancestor_groups_is_limited(identity, monkeypatch):
     below = lowest
     for number in range(1, 4):
         below = await create_group(identity, f"g{number}", children=[below])
-    with pytest.raises(BadRequest, match="more than 3 groups"):
+    with pytest.raises(BadRequest, match="limit of 3 ancestor groups"):
         await create_group(identity, "g4", children=[lowest])
 
 

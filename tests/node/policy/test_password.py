@@ -36,7 +36,7 @@ LETTERS = 'rule "charset" { charset = "abcde" }'
             'length = 20 rule "charset" { charset = "ab" min-chars = 21 }',
             "invalid password policy: 1 error occurred:\n\t* specified rules require at least 21 characters but 20 is specified\n\n",
         ),
-        ('length = "x" ' + LETTERS, "invalid password policy: At 1:10: 'length' must be a whole number"),
+        ('length = "x" ' + LETTERS, "invalid password policy: At 1:10: 'length' must be an integer"),
         (
             'length = 20 rule = "x"',
             'invalid password policy: At 1:20: rule must be a block, such as rule "charset" { ... }',

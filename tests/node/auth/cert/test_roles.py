@@ -24,7 +24,7 @@ async def test_invalid_role_is_rejected(cert, ca):
     for fields, message in (
         ({}, "failed to parse certificate"),
         ({"certificate": ca.pem.replace("M", "N", 1)}, "failed to parse certificate"),
-        ({"certificate": ca.pem * 65}, "more than 64"),
+        ({"certificate": ca.pem * 65}, "can contain at most 64"),
         ({"certificate": ca.issue(usages=(SERVER,)).pem}, "nonCA certificates should have TLS client"),
         ({"certificate": ca.pem, "ocsp_ca_certificates": "x"}, "ocsp_ca_certificates"),
         ({"certificate": ca.pem, "token_type": "x"}, "token_type"),

@@ -33,7 +33,7 @@ async def test_secrets_are_absent_from_read_and_repr(oidc_mount):
         ({}, SOURCE),
         ({"jwt_validation_pubkeys": KEY, "jwks_url": "https://x"}, SOURCE),
         ({"jwt_validation_pubkeys": "x"}, "error parsing public key"),
-        ({"jwt_validation_pubkeys": [KEY] * 101}, "more than 100"),
+        ({"jwt_validation_pubkeys": [KEY] * 101}, "at most 100 keys"),
         ({"jwt_validation_pubkeys": KEY, "jwt_supported_algs": "HS256"}, 'unsupported signing algorithm "HS256"'),
         ({"jwt_validation_pubkeys": KEY, "jwt_supported_algs": "none"}, 'unsupported signing algorithm "none"'),
         ({"oidc_discovery_url": "https://x", "oidc_client_id": "x"}, "must be set for OIDC"),

@@ -132,7 +132,7 @@ async def test_a_namespace_may_be_chosen_by_its_labels(mount, cluster):
     assert await login(mount, cluster.token("blue"), "labelled")
     await expect_denial(mount, cluster.token("red"), "labelled", "namespace not authorized")
     cluster.shows_namespaces = False
-    with pytest.raises(UpstreamFailed, match="denies `get` on namespaces to token_reviewer_jwt"):
+    with pytest.raises(UpstreamFailed, match="denied `get` on namespaces to token_reviewer_jwt"):
         await login(mount, cluster.token("blue"), "labelled")
 
 
@@ -278,7 +278,7 @@ async def test_kubernetes_api_error_is_reported_as_an_upstream_failure(mount, cl
         ({"kubernetes_host": "http://127.0.0.1:9"}, "cannot connect"),
         (
             {"kubernetes_host": cluster.address, "token_reviewer_jwt": "old"},
-            "rejects token_reviewer_jwt",
+            "rejected token_reviewer_jwt",
         ),
         ({"kubernetes_host": f"{cluster.address}/elsewhere", "token_reviewer_jwt": "reviewer-token"}, "status 404"),
         ({"kubernetes_host": "https://127.0.0.1:9", "kubernetes_ca_cert": "nonsense"}, "contains no certificate"),

@@ -92,7 +92,7 @@ async def test_provider_method_read_omits_its_keys(identity, kind, fields, expec
         ("pingid", {}, "settings_file_base64 is empty"),
         ("pingid", {"settings_file_base64": "!!"}, "illegal base64 data"),
         ("pingid", {"settings_file_base64": "aGVsbG8="}, "not in key=value format"),
-        ("pingid", build_pingid_settings(token=""), "lacks token"),
+        ("pingid", build_pingid_settings(token=""), "is missing token"),
         ("pingid", build_pingid_settings(idp_url="http://idp.example"), "https"),
         ("pingid", build_pingid_settings(use_base64_key="é"), "not valid base64"),
     ],
