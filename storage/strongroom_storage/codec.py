@@ -21,7 +21,7 @@ def pack(value: Any) -> bytes:
     except ValueError as error:
         raise ValueTooLarge("the value is nested too deeply or too large to be stored") from error
     except OverflowError as error:
-        raise ValueTooLarge("the value holds an integer beyond 64 bits") from error
+        raise ValueTooLarge("the value contains an integer that exceeds 64 bits") from error
     if len(packed) > VALUE_BYTES_MAX:
         raise ValueTooLarge(f"the value is larger than {VALUE_BYTES_MAX} bytes")
     if _is_deep(value, DEPTH_MAX):

@@ -38,11 +38,11 @@ _REQUIREMENTS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
     "channel_binding": (("disable", "prefer"), "use channel_binding=prefer with sslmode=verify-full"),
     "gssencmode": (("disable", "prefer"), "use gssencmode=prefer with sslmode=verify-full"),
     "hostaddr": ((), "put the address in host"),
-    "min_protocol_version": (("3.0",), "the driver speaks version 3.0"),
+    "min_protocol_version": (("3.0",), "the driver supports only protocol version 3.0"),
     "require_auth": ((), "authenticate the server with sslmode=verify-full"),
     "requirepeer": ((), "protect the directory of the socket instead"),
     "sslcertmode": (("allow",), "a client certificate is sent if one is configured"),
-    "sslcrldir": ((), "a directory of CRLs is not read"),
+    "sslcrldir": ((), "use sslcrl with a single CRL file"),
 }
 """Parameters that asyncpg cannot enforce: the values that require nothing, and the advice for any other."""
 _TARGET_PARAMETERS: Final = frozenset({"dbname", "host", "password", "port", "sslmode", "user"})
@@ -102,7 +102,7 @@ def parse_parameters(text: str, *, strict: bool = False, shell_quoting: bool = F
     parameters: dict[str, str] = {}
     for name, value, _ in _tokenize(text, shell_quoting=shell_quoting):
         if value is None and strict:
-            raise ConninfoInvalid("connection_url has a query item that is not name=value")
+            raise ConninfoInvalid("connection_url has a query parameter that is not of the form name=value")
         if (name, value) in {("ssl", "true"), ("requiressl", "1")}:
             parameters["sslmode"] = "require"
         elif value and name != "requiressl":
@@ -125,7 +125,7 @@ def resolve_parameters(parameters: Mapping[str, str], *, strict: bool = False) -
     """
     sslmode = parameters.get("sslmode", "")
     if sslmode and sslmode not in SSL_MODES:
-        raise ConninfoInvalid(f"sslmode is one of {', '.join(SSL_MODES)}")
+        raise ConninfoInvalid(f"sslmode must be one of {', '.join(SSL_MODES)}")
     if parameters.get("sslrootcert") == SYSTEM_CAS:
         sslmode = "verify-full"  # a public CA certifies any domain's owner, so only the name proves anything
     unsupported = [
@@ -151,9 +151,9 @@ def parse_host(text: str, port: str, default_port: int) -> tuple[str, int]:
     if match is not None:
         text, port = match[1] or match[2] or "", match[3] or port
     if port and not (_PORT.fullmatch(port) and 0 < int(port) <= _PORT_MAX):
-        raise ConninfoInvalid("connection_url has a port that is no port: use a number from 1 to 65535")
+        raise ConninfoInvalid("connection_url has an invalid port: use a number from 1 to 65535")
     if not _is_host(text):
-        raise ConninfoInvalid("connection_url has a host that cannot be read")
+        raise ConninfoInvalid("connection_url has an invalid host")
     return text or "localhost", int(port or default_port)
 
 
@@ -190,7 +190,7 @@ def _tokenize_url(url: re.Match[str]) -> Iterator[_Token]:
     names, ports = [], []
     for host in hosts:
         if host is None:
-            raise ConninfoInvalid("connection_url has a host that cannot be read")
+            raise ConninfoInvalid("connection_url has an invalid host")
         names.append(_decode(host[1] or host[2] or ""))
         ports.append(_decode(host[3] or ""))
     yield _Token("host", ",".join(names), url.span("hosts"))
@@ -214,7 +214,8 @@ def _tokenize_keywords(text: str, *, shell_quoting: bool) -> Iterator[_Token]:
         keyword = _KEYWORD.match(text, position)
         if keyword is None:
             raise ConninfoInvalid(
-                "connection_url is no URL (postgresql://user:password@host:5432/database) and no list of keyword=value"
+                "connection_url must be a URL (postgresql://user:password@host:5432/database)"
+                " or a list of keyword=value pairs"
             )
         if shell_quoting and _EMPTY_BEFORE_NEXT.match(text, keyword.end(1)):
             position = keyword.end()

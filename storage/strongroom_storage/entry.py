@@ -46,11 +46,11 @@ def encode_key(path: str) -> bytes:
         raise KeyTooLong(f"the path is longer than {KEY_BYTES_MAX} bytes")
     # Search the string, not the bytes: `in` on bytes first tries its operand as an integer and is ten times slower.
     if not path or path[-1] == "/":
-        raise KeyInvalid("a key may not be empty or end with a slash")
+        raise KeyInvalid("a key must not be empty or end with a slash")
     if "\x00" in path:
-        raise KeyInvalid("a key may not hold a NUL")
+        raise KeyInvalid("a key must not contain a NUL character")
     if ".." in path and ".." in path.split("/"):
-        raise KeyInvalid("a key may not hold a parent reference")
+        raise KeyInvalid("a key must not contain a parent reference")
     return key
 
 
@@ -71,7 +71,7 @@ def encode_plain_key(path: str) -> bytes:
     """Return the storage key for a record that is readable while sealed. Raises KeyInvalid or KeyTooLong."""
     key = encode_key(path)
     if not is_bootstrap_key(key) or key == KEYRING_KEY:
-        raise KeyInvalid("this key is not for plain records")
+        raise KeyInvalid("a plaintext record cannot be stored under this key")
     return key
 
 

@@ -40,7 +40,7 @@ class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the drive
     async def _request_authentication(self) -> None:
         starts_tls = self._ssl_context and self.server_capabilities & CLIENT.SSL
         if self.needs_tls and not starts_tls:
-            raise OperationalError(NO_TLS, "the connection requires TLS, but the server has no TLS")
+            raise OperationalError(NO_TLS, "the connection requires TLS, but the server does not support TLS")
         if not starts_tls:
             self._reject_cleartext(self._server_auth_plugin.encode("latin-1"))
         self._host = self.server_name or self._host  # after connecting, the driver uses the host only for TLS

@@ -30,7 +30,7 @@ def require_lockable_memory() -> None:
     """
     soft_limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if soft_limit != resource.RLIM_INFINITY and not _has_capability(_CAP_IPC_LOCK):
-        raise MemoryLockFailed("neither CAP_IPC_LOCK nor an unlimited RLIMIT_MEMLOCK")
+        raise MemoryLockFailed("the process has neither CAP_IPC_LOCK nor an unlimited RLIMIT_MEMLOCK")
 
 
 def lock_memory() -> None:

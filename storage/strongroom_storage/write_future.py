@@ -44,7 +44,7 @@ class WriteFuture:
     def result(self) -> int:
         """Return the index of a settled future, or raise the error of the write."""
         if not self.is_settled:
-            raise asyncio.InvalidStateError("the write is not settled yet")
+            raise asyncio.InvalidStateError("the write has not completed yet")
         if self.error is not None:
             raise self.error
         return self._index

@@ -352,4 +352,4 @@ def _open_environment(directory: Path, read_only: bool, map_bytes_min: int, *, i
             max_readers=512,
         )
     except lmdb.Error as error:
-        raise StoreCorrupt(f"{file} is not a usable store ({error}); move it aside to rebuild it") from error
+        raise StoreCorrupt(f"{file} is not a valid LMDB file ({error}); move it aside to rebuild it") from error

@@ -147,7 +147,7 @@ class Barrier:
         Raises BarrierInitialized if there is a keyring already.
         """
         if self.keyring.is_initialized:
-            raise BarrierInitialized("the barrier is initialized already")
+            raise BarrierInitialized("the barrier is already initialized")
         self._log.admit()
         await self._log.submit(operations)
 
@@ -191,7 +191,7 @@ class Barrier:
             return NotActive(STALE_ROOT_KEY_MESSAGE)
         if len(record) <= FLAGS_OFFSET or record[FLAGS_OFFSET] != FLAGS_BARRIER:
             return FrameInvalid("a record has the wrong type for its key")
-        return KeyTermUnknown(f"the keyring holds no key term {frame.read_frame_term(record, BODY_OFFSET)}")
+        return KeyTermUnknown(f"the keyring has no key for term {frame.read_frame_term(record, BODY_OFFSET)}")
 
     def admit(self, prefix: str = "") -> None:
         """Raise BarrierSealed, WriteFenced, NotActive, LogBusy or LogFailed if a view may not open a transaction."""

@@ -102,7 +102,7 @@ class Keyring:
     def decrypt(cls, root_key: bytes, path: bytes, sealed: bytes) -> Self:
         """Decrypt the output of `encrypt`. Raises FrameInvalid for a wrong root key, StoreCorrupt for corrupt data."""
         if sealed[:1] != bytes([VERSION]):
-            raise StoreCorrupt(f"the keyring has an unsupported format; this program supports {VERSION}")
+            raise StoreCorrupt(f"the keyring has an unsupported format; this version supports {VERSION}")
         return cls.decode(AEAD(root_key).open(sealed, path, 1))
 
     @classmethod
@@ -116,9 +116,9 @@ class Keyring:
             )
             operations_max, interval_seconds, is_enabled = stored["rotation"]
         except (CodecInvalid, KeyError, TypeError, ValueError) as error:
-            raise StoreCorrupt("the keyring is not readable") from error
+            raise StoreCorrupt("the keyring cannot be decoded") from error
         if not terms or any(len(key_term.key) != KEY_BYTES for key_term in terms):
-            raise StoreCorrupt("the keyring holds no usable key")
+            raise StoreCorrupt("the keyring is empty or contains a key of invalid length")
         return cls(terms, RotationConfig(int(operations_max), int(interval_seconds), bool(is_enabled)))
 
     def wipe(self) -> None:

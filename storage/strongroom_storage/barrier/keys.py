@@ -160,7 +160,7 @@ class BarrierKeys:
         if record[FLAGS_OFFSET] != FLAGS_ROOT:
             raise FrameInvalid("the keyring's record has the wrong type")
         if len(root_key) != KEY_BYTES:
-            raise RootKeyInvalid("the root key has a wrong length")
+            raise RootKeyInvalid("the root key has an invalid length")
         try:
             return Keyring.decrypt(root_key, KEYRING_KEY, record[BODY_OFFSET:])
         except FrameInvalid as error:

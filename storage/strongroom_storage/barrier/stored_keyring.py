@@ -63,7 +63,7 @@ class StoredKeyring:
         """Create the first keyring and store it in one commit with `plain_records`. The barrier stays sealed."""
         async with self._lock:
             if self.is_initialized:
-                raise BarrierInitialized("the barrier is initialized already")
+                raise BarrierInitialized("the barrier is already initialized")
             keyring = Keyring.create(random_bytes(KEY_BYTES), self._clock())
             await self._store_keyring(keyring, root_key, build_plain_operations(plain_records or {}))
             keyring.wipe()
@@ -171,7 +171,7 @@ class StoredKeyring:
         canceled caller therefore keeps the lock, waits for the write and loads the result before it re-raises.
         """
         if len(root_key) != KEY_BYTES:
-            raise RootKeyInvalid("the root key has a wrong length")
+            raise RootKeyInvalid("the root key has an invalid length")
         self._keys.require_current()
         self._log.admit()
         self._fence.check_keys([KEYRING_KEY, *(key for key, _ in extra_operations)])

@@ -24,7 +24,7 @@ class AEAD:
 
     def __init__(self, key: bytes, sealed: int = 0) -> None:
         if len(key) != KEY_BYTES:
-            raise ValueError(f"an AES-256 key has {KEY_BYTES} bytes")
+            raise ValueError(f"an AES-256 key must be {KEY_BYTES} bytes long")
         cipher = AESGCM(key)
         self._encrypt = cipher.encrypt
         self._decrypt = cipher.decrypt
@@ -46,7 +46,7 @@ class AEAD:
         try:
             return self._decrypt(sealed[offset:body], sealed[body:], associated_data)
         except InvalidTag:
-            raise FrameInvalid("a sealed record does not open: it was changed or moved") from None
+            raise FrameInvalid("record authentication failed: it was modified or moved to another key") from None
 
     def __repr__(self) -> str:
         """Return a placeholder that hides the key."""

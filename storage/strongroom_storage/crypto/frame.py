@@ -28,7 +28,7 @@ def read_frame_term(record: bytes, offset: int = 0) -> int:
         raise FrameInvalid("a frame is truncated")
     term, version = HEADER.unpack_from(record, offset)
     if version != VERSION:
-        raise FrameInvalid(f"a frame has version {version}; this program supports {VERSION}")
+        raise FrameInvalid(f"a frame has version {version}; this release supports {VERSION}")
     return int(term)
 
 

@@ -41,7 +41,7 @@ class SecretBytes:
 
     def __reduce__(self) -> str:
         """Reject copying and serialization."""
-        raise TypeError("a secret is not to be serialized")
+        raise TypeError("SecretBytes cannot be copied or serialized")
 
     def __enter__(self) -> Self:
         """Return the secret for use in a `with` block."""

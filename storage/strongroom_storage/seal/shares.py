@@ -87,8 +87,8 @@ def check_share_length(share: bytes, threshold: int) -> None:
     length = KEY_BYTES if threshold == 1 else SHARE_BYTES_MAX
     if len(share) != length:
         raise ShareInvalid(
-            f"this share has {len(share)} bytes and those of this cluster have {length}: it is of another one, or "
-            "mistyped. Shares given before still count"
+            f"invalid share length: got {len(share)} bytes, expected {length}; the share is mistyped or belongs to "
+            "another cluster. Previously submitted shares still count"
         )
 
 
