@@ -143,7 +143,7 @@ class Client(Session):
         api_path, data = mount.to_data_path(path), dict(values or {})
         if not mount.is_versioned(api_path):
             if cas is not None:
-                raise ContentInvalid(f"cas needs a readable KV version 2 mount, and {path} is not on one")
+                raise ContentInvalid(f"cas requires a readable KV version 2 mount, and {path} is not on one")
             return _parse_secret(path, await self.request("PUT", api_path, data))
         if cas is not None:
             return await self._compare_and_set(path, api_path, data, cas)
@@ -199,7 +199,7 @@ class Client(Session):
         mount = await self.mounts.resolve(path)
         api_path = mount.to_data_path(path)
         if version is not None and mount.path and not mount.is_versioned(api_path):
-            raise ContentInvalid(f"versions need a KV version 2 mount, and {path} is not on one")
+            raise ContentInvalid(f"reading a version requires a KV version 2 mount, and {path} is not on one")
         response = await self.request("GET", api_path, query=None if version is None else {"version": str(version)})
         return _parse_secret(path, response, is_versioned=mount.is_versioned(api_path))
 

@@ -31,7 +31,7 @@ def decode_document(content: bytes, name: str) -> str:
         text = text.replace("\r", "\n")  # otherwise a comment on the first line would swallow the rest
     if "\x00" in text:
         line = text.count("\n", 0, text.index("\x00")) + 1
-        raise ValueError(f"{name} is no text in UTF-8: line {line} has a zero byte")
+        raise ValueError(f"{name} is not UTF-8 text: line {line} contains a NUL byte")
     return text
 
 

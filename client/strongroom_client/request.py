@@ -67,8 +67,8 @@ def encode_json(value: Any) -> bytes:
 
 def _build_encoding_error(value: Any) -> ContentInvalid:
     return ContentInvalid(
-        f'The value of "{find_unencodable_key(value)}" is not UTF-8 and would be changed, so nothing was sent. '
-        "Text has to be UTF-8; other data can be sent as base64.",
+        f'The value of "{find_unencodable_key(value)}" is not valid UTF-8, so the request was not sent. '
+        "Encode binary data as base64.",
     )
 
 

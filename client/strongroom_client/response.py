@@ -10,8 +10,8 @@ Body = dict[str, Any]
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 REDIRECTS = frozenset({301, 302, 307, 308})
 WRAPPED = (
-    "The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests, so this command cannot read it. "
-    "Run it without: -wrap-ttl=0"
+    "The response was wrapped because -wrap-ttl or VAULT_WRAP_TTL is set, so this command cannot read it. "
+    "Disable response wrapping with -wrap-ttl=0"
 )
 
 
@@ -162,7 +162,7 @@ def extract_errors(response: Response) -> tuple[list[str], bool]:
     """Return the messages of an error response, and whether they are a raw body rather than Vault's JSON."""
     if response.status in REDIRECTS:
         location = response.get_header("Location")
-        return [f"nothing was done: the server redirects to {location}, and this redirect was not followed"], False
+        return [f"the request was not processed: the redirect to {location} was not followed"], False
     try:
         body = response.json()
         # KV version 2 rejects an invalid path with warnings instead of errors.

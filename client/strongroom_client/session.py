@@ -108,7 +108,7 @@ class Session:
     def with_mfa(self, *credentials: str) -> Self:
         """Return a view that sends MFA credentials, each `METHOD` or `METHOD:PASSCODE`. Do not close it."""
         if not all(map(is_header_value, credentials)):
-            raise ContentInvalid("the MFA credentials contain characters that a header cannot hold")
+            raise ContentInvalid("the MFA credentials contain characters that are invalid in an HTTP header")
         return self._with_header("X-Vault-MFA", ",".join(credentials))
 
     def _with_header(self, name: str, value: str) -> Self:

@@ -31,7 +31,7 @@ WRAP = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
 """Default wrapping TTL for `WRAP`, whose response is useful only when wrapped. Vault's client does the same."""
 
-_NOT_RUN = "the request has not run: it needs approval, for which this command cannot wait"
+_NOT_RUN = "the request was not executed: it requires approval, and this command cannot wait for it"
 
 
 class DryRun(ClientError):
@@ -283,7 +283,7 @@ def iter_chunks(read: Callable[[], bytes]) -> Iterator[bytes]:
     try:
         yield from iter(read, b"")
     except TimeoutError as error:
-        raise ResponseInvalid("the server's response stalled; VAULT_CLIENT_TIMEOUT allows more") from error
+        raise ResponseInvalid("timed out reading the server's response; increase VAULT_CLIENT_TIMEOUT") from error
     except (OSError, http.client.HTTPException) as error:
         raise ResponseInvalid("the server's response is truncated") from error
 

@@ -142,7 +142,7 @@ def test_shell_completion_of_a_path_with_a_control_group_prints_nothing(team):
 
 
 def test_download_does_not_return_the_wrapping_token_as_its_content(team):
-    with pytest.raises(ResponseInvalid, match="needs approval"):
+    with pytest.raises(ResponseInvalid, match="requires approval"):
         team.root.with_token(team.auth["ann"]["client_token"]).open("GET", "kv/data/db")
 
 

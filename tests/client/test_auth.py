@@ -64,7 +64,7 @@ async def test_a_removed_credential_file_stays_cached_until_a_new_one_appears(sc
 
 @pytest.mark.parametrize(
     ("content", "reason"),
-    [(b" \n", "is empty"), (b"MARKED\xe9", "not text in UTF-8$"), (b"a" * (2 << 20), "longer")],
+    [(b" \n", "is empty"), (b"MARKED\xe9", "not valid UTF-8 text$"), (b"a" * (2 << 20), "longer")],
     ids=range(3),
 )
 async def test_an_unusable_credential_file_is_reported_with_the_cause(session, tmp_path, content, reason):

@@ -147,5 +147,5 @@ async def test_client_with_inline_authentication_logs_in_with_each_request(serve
         with pytest.raises(SettingsInvalid, match="need a token"):
             client.lease("database/creds/a")
     assert set(await root.list("auth/token/accessors")) <= set(accessors)
-    with pytest.raises(SettingsInvalid, match="one request"):
+    with pytest.raises(SettingsInvalid, match="single-request login"):
         Client(server.address, login=token("t"), inline=True)

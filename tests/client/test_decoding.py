@@ -18,7 +18,7 @@ def test_document_is_decoded_according_to_its_byte_order_mark(encoding: str) -> 
     ("content", "reason"),
     [
         (TEXT.encode("latin-1"), "p.hcl is not UTF-8: line 2 has the byte 0xfc"),
-        ("ab\n".encode("utf-16-le"), "p.hcl is no text in UTF-8: line 1 has a zero byte"),
+        ("ab\n".encode("utf-16-le"), "p.hcl is not UTF-8 text: line 1 contains a NUL byte"),
         (b"\xff\xfea", "p.hcl is not UTF-16: line 1 has the byte 0x61"),
     ],
 )

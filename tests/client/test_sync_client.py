@@ -109,7 +109,7 @@ def test_password_in_the_address_is_sent_to_that_server_and_never_shown(vault: F
 
 def test_redirect_loop_terminates(vault: FakeVault) -> None:
     vault.add_response("GET", "kv/a", status=307, Location="/v1/kv/a")
-    with pytest.raises(APIError, match="nothing was done: the server redirects to /v1/kv/a,") as failed:
+    with pytest.raises(APIError, match="not processed: the redirect to /v1/kv/a was not followed") as failed:
         client_of(vault).call("GET", "kv/a")
     assert (failed.value.status, len(vault.requests)) == (307, 2)
 
@@ -124,7 +124,7 @@ def test_redirects_can_be_disabled(vault: FakeVault) -> None:
 @pytest.mark.parametrize("location", ["file:///etc/passwd", "ftp://127.0.0.1/x", "http://[", "http://a:b/"])
 def test_invalid_redirect_is_rejected(vault: FakeVault, location: str) -> None:
     vault.add_response("GET", "kv/a", status=307, Location=location)
-    with pytest.raises(ConnectionFailed, match="unusable redirect"):
+    with pytest.raises(ConnectionFailed, match="invalid redirect location"):
         client_of(vault).call("GET", "kv/a")
 
 

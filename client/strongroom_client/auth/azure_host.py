@@ -104,16 +104,18 @@ def _query_metadata(path: str, query: Mapping[str, str], environment: Mapping[st
         return document
     reason = _shorten(document.get("error_description") or document.get("error")) if isinstance(document, dict) else ""
     error_type = AzureIdentityUnreachable if status in _TRANSIENT_STATUSES or status >= 500 else CredentialsUnavailable
-    raise error_type(f"Azure's instance metadata service responded with status {status}: {reason or 'no JSON object'}")
+    raise error_type(
+        f"Azure's instance metadata service responded with status {status}: {reason or 'no error details'}"
+    )
 
 
 def _fetch_library_token(source: str, scope: str, client_id: str, authority: str) -> tuple[str, float]:
     """Request a token through `azure-identity`. `source` is the variable that selects the credential."""
     try:
-        from azure import identity  # noqa: PLC0415  -- an extra
+        from azure import identity  # noqa: PLC0415  -- an optional dependency
         from azure.core import exceptions  # noqa: PLC0415
     except ImportError:
-        message = f"{source} is set, and using it needs azure-identity: install Strongroom with its extra azure"
+        message = f'{source} is set, which requires azure-identity: install the optional dependency group "azure"'
         raise CredentialsUnavailable(message) from None
     options: dict[str, Any] = {"connection_timeout": TIMEOUT_SECONDS, "read_timeout": TIMEOUT_SECONDS, "retry_total": 1}
     login_options = options | ({"authority": authority} if authority else {})

@@ -42,7 +42,8 @@ def open_transport() -> Iterator[Any]:
         from google.auth import exceptions  # noqa: PLC0415  -- optional, and slow to import
         from google.auth.transport.requests import Request  # noqa: PLC0415
     except ImportError:
-        raise CredentialsUnavailable("this machine's GCP credentials need google-auth: install the extra gcp") from None
+        message = 'loading GCP credentials requires google-auth: install the optional dependency group "gcp"'
+        raise CredentialsUnavailable(message) from None
     transport = Request()
     try:
         yield partial(transport, timeout=REQUEST_TIMEOUT_SECONDS)

@@ -65,7 +65,7 @@ def fetch_gcp_jwt(settings: GCPLoginSettings, now: float) -> str:
     identity = fetch_identity(key_file)
     account = identity.email if settings.service_account in {"", "default"} else settings.service_account
     if not account:
-        raise CredentialsUnavailable("the GCP credentials are not a service account's: set service_account")
+        raise CredentialsUnavailable("the GCP credentials do not belong to a service account: set service_account")
     claims = {"aud": audience, "sub": account, "exp": int(now + settings.jwt_ttl_seconds)}
     return _sign_jwt(identity.token, account, claims)
 

@@ -13,7 +13,7 @@ class InlineLogin:
 
     def __init__(self, login: LoginMethod | None, namespace: str) -> None:
         if not isinstance(login, RequestLogin):
-            raise SettingsInvalid("inline authentication needs a login that takes one request, such as jwt or cert")
+            raise SettingsInvalid("inline authentication requires a single-request login method, such as jwt or cert")
         self._login = login
         self._namespace = namespace
 

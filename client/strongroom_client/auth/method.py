@@ -113,7 +113,7 @@ class Credential:
         try:
             text = decode_document(content, "the file")
         except ValueError:
-            raise ValueError("the file is not text in UTF-8") from None  # the original message quotes a byte
+            raise ValueError("the file is not valid UTF-8 text") from None  # the original message quotes a byte
         value = text.rstrip("\r\n") if self._keep_spaces else text.strip()
         if not value:
             raise ValueError("the file is empty")

@@ -33,7 +33,7 @@ def diagnose_pem(data: bytes, name: str, pem_type: str) -> str:
     elif data.startswith((b"\xff\xfe", b"\xfe\xff")):
         reason = "it is UTF-16, save it as UTF-8"
     elif data.startswith(b"\x30"):
-        reason = "it is DER, which openssl turns into PEM"
+        reason = "it is DER; convert it to PEM with openssl"
     else:
         reason = f'no line begins with "-----BEGIN {pem_type}-----"'
     return f"{name}: no {_NAMES[pem_type]} in PEM: {reason}"

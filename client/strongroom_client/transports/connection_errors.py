@@ -38,9 +38,7 @@ def _describe_tls_failure(error: ssl.SSLError, authority: str) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         reason = error.verify_message
         if error.verify_code in UNKNOWN_CA_CODES:
-            reason = (
-                f"certificate signed by unknown authority ({reason}); to trust one: VAULT_CACERT=FILE or -ca-cert=FILE"
-            )
+            reason = f"certificate signed by unknown authority ({reason}); set VAULT_CACERT=FILE or -ca-cert=FILE"
         return f"tls: failed to verify certificate: x509: {reason}"
     if error.reason in PLAINTEXT_REASONS:
         reason = "http: server gave HTTP response to HTTPS client"

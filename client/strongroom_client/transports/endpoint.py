@@ -36,7 +36,7 @@ class Endpoint:
             if not is_header_value(value):
                 raise SettingsInvalid(f"the {name} header contains non-printable characters and cannot be used")
         if not is_header_value(settings.namespace):
-            raise SettingsInvalid("the namespace contains characters a header cannot hold")
+            raise SettingsInvalid("the namespace contains characters that are invalid in an HTTP header")
         self._settings = settings
         self.base_url = "http://localhost"
         if address.scheme != "unix":
@@ -80,7 +80,7 @@ def check_token(token: str) -> None:
     if not token.isprintable():
         raise SettingsInvalid("configured Vault token contains non-printable characters and cannot be used")
     if not is_header_value(token):
-        raise SettingsInvalid("the token contains characters a header cannot hold")
+        raise SettingsInvalid("the token contains characters that are invalid in an HTTP header")
 
 
 def follow_redirect(request: Request, location: str) -> Request | None:
@@ -97,7 +97,7 @@ def follow_redirect(request: Request, location: str) -> Request | None:
     except ValueError:
         is_usable = False
     if not is_usable:
-        reason = "unusable redirect"
+        reason = "invalid redirect location"
     elif urlsplit(request.url).scheme == "https" and target.scheme != "https":
         reason = "redirect would cause protocol downgrade"
     else:

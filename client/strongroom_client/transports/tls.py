@@ -68,14 +68,14 @@ def _load_client_certificate(context: ssl.SSLContext, cert: str, key: str) -> No
         if bom := detect_bom(content):
             raise _build_load_error(f"{path} begins with the byte-order mark of {bom}: save it as UTF-8 without one")
         if b"\r" in content and b"\n" not in content and not content.startswith(_DER_SEQUENCE_TAG):
-            raise _build_load_error(f"the lines of {path} end in CR alone: convert them to LF")
+            raise _build_load_error(f"{path} has CR line endings: convert them to LF")
         if (diagnosis := diagnose_pem(content, path, label)) and os.path.isfile(path):  # noqa: PTH113  -- pathlib costs 5 ms
             raise _build_load_error(diagnosis)
     try:
         context.load_cert_chain(cert, key)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise _build_load_error(f"the private key in {key} is not that of the certificate in {cert}") from error
+            raise _build_load_error(f"the private key in {key} does not match the certificate in {cert}") from error
         reason = (error.reason or "unknown").lower().replace("_", " ")
         raise _build_load_error(f"{cert} or {key} is corrupt: {reason}") from error
     except OSError as error:

@@ -71,7 +71,7 @@ def test_ca_bundle_can_be_read_from_a_pipe(tmp_path: Path, bundle: str) -> None:
             ": no certificate in PEM: it holds PRIVATE KEY",
         ),
         (b"-----BEGIN CERTIFICATE-----\nYQ==\n-----END CERTIFICATE-----\n", ": the certificate is corrupt"),
-        ("-----BEGIN".encode("utf-16-le"), " is no text in UTF-8: line 1 has a zero byte"),
+        ("-----BEGIN".encode("utf-16-le"), " is not UTF-8 text: line 1 contains a NUL byte"),
     ],
 )
 def test_invalid_ca_file_is_reported_with_its_path_and_the_cause(tmp_path: Path, content: bytes, reason: str) -> None:
@@ -91,7 +91,7 @@ def test_client_certificate_error_names_the_invalid_file(tmp_path: Path, own: tu
         ((cert, "/none.pem"), "open /none.pem: no such file or directory"),
         ((key, key), f"{key}: no certificate in PEM: it holds EC PRIVATE KEY"),
         ((cert, cert), f"{cert}: no private key in PEM: it holds CERTIFICATE"),
-        ((cert, other), f"the private key in {other} is not that of the certificate in {cert}"),
+        ((cert, other), f"the private key in {other} does not match the certificate in {cert}"),
         ((encoding, key), f"{encoding} begins with the byte-order mark of UTF-8: save it as UTF-8 without one"),
     ):
         with pytest.raises(SettingsInvalid) as refused:
@@ -102,5 +102,5 @@ def test_client_certificate_error_names_the_invalid_file(tmp_path: Path, own: tu
 def test_client_key_with_cr_line_endings_is_reported(tmp_path: Path) -> None:
     file = tmp_path / "client.pem"
     file.write_bytes(trustme.CA().issue_cert("client").private_key_and_cert_chain_pem.bytes().replace(b"\n", b"\r"))
-    with pytest.raises(SettingsInvalid, match="end in CR alone"):
+    with pytest.raises(SettingsInvalid, match="has CR line endings"):
         create_tls_context(Settings(client_cert=str(file), client_key=str(file)))
