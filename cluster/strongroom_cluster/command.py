@@ -45,7 +45,7 @@ def decode_write(command: bytes) -> list[bytes | None]:
         ):
             return keys_and_payloads
         case [int(version), *_] if version != VERSION_WRITE:
-            raise CommandInvalid(f"a command has version {version}; this program supports {VERSION_WRITE}")
+            raise CommandInvalid(f"a command has version {version}; this release supports {VERSION_WRITE}")
         case _:
             raise CommandInvalid("a command is malformed")
 

@@ -60,7 +60,7 @@ class StateMachine:
         Raises CommandInvalid without changing anything.
         """
         if index != self.applied_index + 1:
-            raise ValueError(f"command {index} does not follow {self.applied_index}")
+            raise ValueError(f"command {index} does not follow the applied index {self.applied_index}")
         keys_and_payloads = decode_write(command)
         encoded_index = INDEX.pack(index)
         keys = keys_and_payloads[::2]
@@ -88,7 +88,7 @@ class StateMachine:
     def advance(self, index: int, term: int, changes: Iterable[Change] = (), command: bytes = b"") -> None:
         """Apply `changes`, if any, and record `index` as applied, in one atomic step."""
         if index != self.applied_index + 1:
-            raise ValueError(f"entry {index} does not follow {self.applied_index}")
+            raise ValueError(f"entry {index} does not follow the applied index {self.applied_index}")
         self.backend.apply([*changes, (APPLIED_KEY, _APPLIED_POSITION.pack(index, term))])
         self.applied_index, self.applied_term = index, term
         if self.on_entry is not None:

@@ -90,7 +90,7 @@ class GroupCommit:
         request_writes = CURRENT_WRITES.get()
         if request_writes is not None:
             if request_writes.era != self._log.era:
-                raise LogBusy("a snapshot was restored meanwhile; nothing was written")
+                raise LogBusy("a snapshot was restored concurrently; nothing was written")
             request_writes.record_visible_writes(self._last_future)
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
@@ -117,7 +117,7 @@ class GroupCommit:
     def reject_stale_writes(self) -> None:
         """Reject all queued writes after the store was replaced, because they are based on the old state."""
         while self._queue:
-            self._queue.popleft().future.fail(LogBusy("a snapshot was restored meanwhile; nothing was written"))
+            self._queue.popleft().future.fail(LogBusy("a snapshot was restored concurrently; nothing was written"))
         self._queued_bytes = 0
         self._wake_drain_waiters()
 
@@ -135,7 +135,7 @@ class GroupCommit:
     def _handle_leadership_change(self, state: LeadershipState) -> None:
         """Reject queued writes on losing leadership: a write based on one term's state must not commit in another."""
         if state is not LeadershipState.ACTIVE:
-            self._reject_queued(NotActive, ProposalRejected("this node is not active any more"))
+            self._reject_queued(NotActive, ProposalRejected("this node is no longer the active node"))
 
     def _schedule_proposal(self) -> None:
         """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""

@@ -242,7 +242,7 @@ class FileJournal:
         if index >= self.last_index:
             return
         if not self._segments or index < self.first_index - 1:
-            raise ValueError(f"entries up to {index} are not in the journal any more")
+            raise ValueError(f"entries up to {index} are no longer in the journal")
         self._buffer.clear()
         self._buffered_bytes = 0
         self.close()

@@ -103,9 +103,9 @@ def require_single_change(old: Members, new: Members) -> None:
     if len(set(old.voters) ^ set(new.voters)) > 1:
         raise MembershipChangeRejected("only one voter may be added or removed at a time")
     if not new.voters:
-        raise MembershipChangeRejected("a cluster needs a voter")
+        raise MembershipChangeRejected("a cluster must have at least one voter")
     if new.generation < old.generation or new.format < old.format:
-        raise MembershipChangeRejected("the members were replaced by an operator meanwhile")
+        raise MembershipChangeRejected("the cluster configuration was changed concurrently")
 
 
 def find_common_format(members: Members, name: str, connected: Mapping[str, int]) -> int:
@@ -133,7 +133,7 @@ def decode_members(data: bytes) -> Members:
     try:
         decoded = codec.unpack(data)
     except CodecInvalid as error:
-        raise MembersInvalid("a configuration is not readable") from error
+        raise MembersInvalid("the cluster configuration cannot be decoded") from error
     match decoded:
         case [version, list(voters), list(learners)] if (
             version == _FORMAT and _are_pairs(voters) and _are_pairs(learners)
@@ -151,11 +151,11 @@ def decode_members(data: bytes) -> Members:
         ):
             if common_format > LATEST_FORMAT:
                 raise MembersInvalid(
-                    f"the cluster writes format {common_format}; this program reads {LATEST_FORMAT} and is too old"
+                    f"the cluster uses format {common_format}; this version supports {LATEST_FORMAT}: upgrade this node"
                 )
             return Members(dict(voters), dict(learners), generation, common_format)
         case _:
-            raise MembersInvalid("a configuration is malformed or has an unsupported version")
+            raise MembersInvalid("the cluster configuration is malformed or has an unsupported version")
 
 
 def _to_sorted_pairs(nodes: Mapping[str, str]) -> list[list[str]]:

@@ -137,7 +137,7 @@ class StoreDirectory:
             return StateMarker("", is_clean=False)
         if marker.format > IMPORTED_FORMAT:
             raise StoreCorrupt(
-                f"{self.path} has format {marker.format}; this program supports {IMPORTED_FORMAT}: use a newer version"
+                f"{self.path} has format {marker.format}; this version supports {IMPORTED_FORMAT}: use a newer version"
             )
         self.format = marker.format
         return marker

@@ -88,7 +88,7 @@ def require_empty_directory(path: Path) -> None:
         return
     names = {entry.name for entry in path.iterdir()} - _IGNORED_FILES.union(_list_unfinished_import(path))
     if listed := ", ".join(sorted(names)[:5]):
-        raise TransferRejected(f"{path} is not empty: it has {listed}; specify an empty directory")
+        raise TransferRejected(f"{path} is not empty: it contains {listed}; specify an empty directory")
 
 
 def _list_unfinished_import(path: Path) -> list[str]:

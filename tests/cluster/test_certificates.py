@@ -20,7 +20,7 @@ def build_tls(peer_certificate, protocol="raft/2"):
 
 @pytest.mark.parametrize("names", [(), (("DNS", ""),), (("URI", "n1"),), (("DNS", "n1"), ("DNS", "n2"))])
 def test_certificate_that_does_not_name_exactly_one_node_is_rejected(names):
-    with pytest.raises(CertificateInvalid, match="exactly one node"):
+    with pytest.raises(CertificateInvalid, match="exactly one DNS SAN"):
         certificates.identify_peer(build_tls({"subjectAltName": names}), PROTOCOLS)
 
 

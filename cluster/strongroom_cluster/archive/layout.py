@@ -124,9 +124,9 @@ def decode_meta(data: bytes) -> Mapping[str, Any]:
     try:
         meta = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise ArchiveInvalid(f"{META_FILE} cannot be read") from error
+        raise ArchiveInvalid(f"{META_FILE} is not a valid JSON object") from error
     if not isinstance(meta, dict):
-        raise ArchiveInvalid(f"{META_FILE} cannot be read")
+        raise ArchiveInvalid(f"{META_FILE} is not a valid JSON object")
     version = meta.get("version")
     if type(version) is not int or not OLDEST_FORMAT <= version <= LATEST_FORMAT:
         raise ArchiveInvalid(

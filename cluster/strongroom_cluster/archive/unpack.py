@@ -94,12 +94,14 @@ def unpack_archive(
     with file.open("rb") as stream:
         contents = read_archive_records(stream, partial(_stage_records, draft, context), limit, require_running)
     if contents.format > context.format:
-        raise ArchiveInvalid("some nodes are of an older version than the snapshot: upgrade all of them first")
+        raise ArchiveInvalid("some nodes run a version that is too old for this snapshot: upgrade all of them first")
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if keyring is None and not is_forced:
         raise ArchiveKeysMismatch("the snapshot was created with different keys")
     if not is_forced and not layout.is_authenticated_by(context.root_key, contents.sums, contents.sealed):
-        raise ArchiveInvalid("the snapshot was modified without its keys: the MAC of its checksums is invalid")
+        raise ArchiveInvalid(
+            "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
+        )
     validate(draft.store.get)
     if keyring is not None:
         _add_overrides(draft, keyring, context)
@@ -151,9 +153,9 @@ def _validate_records(records: list[tuple[bytes, bytes]], snapshot_index: int) -
             if key not in _GENERATION_KEYS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _GENERATION_MAX:
                 raise ArchiveInvalid("the snapshot has unsupported records: it was created by a newer version")
         elif len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
-            raise ArchiveInvalid("the snapshot holds a record with an invalid key or value size")
+            raise ArchiveInvalid("the snapshot contains a record with an invalid key or value size")
         elif INDEX.unpack_from(record)[0] > snapshot_index:
-            raise ArchiveInvalid("the snapshot holds a record that is newer than the snapshot")
+            raise ArchiveInvalid("the snapshot contains a record whose index exceeds the snapshot index")
 
 
 def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tuple[bytes, bytes]]) -> None:

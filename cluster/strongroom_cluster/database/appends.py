@@ -98,7 +98,7 @@ class AppendQueue:
             in_flight, queued = self._in_flight, self._queued
             self._in_flight, self._queued = [], []
             _fail_proposals(in_flight, ProposalTimedOut("this node failed while a command was in flight"))
-            _fail_proposals(queued, ProposalRejected("this node is not active any more"))
+            _fail_proposals(queued, ProposalRejected("this node is no longer the active node"))
 
     async def _wait_for_proposal_or_renew_lease(self) -> None:
         """Wait for a proposal, and renew the lease if none arrives in time.
@@ -169,7 +169,7 @@ class AppendQueue:
             await self._leader_lease.release()  # every follower loads the snapshot, including this node
         # The waiting proposals are based on the replaced state.
         queued, self._queued = self._queued, []
-        _fail_proposals(queued, ProposalRejected("a snapshot was restored meanwhile"))
+        _fail_proposals(queued, ProposalRejected("a snapshot was restored concurrently"))
         if await self._wait_until_applied(index, _APPLY_TIMEOUT_SECONDS):
             proposal.future.set_result(index)
         else:

@@ -110,7 +110,7 @@ class DatabaseConnector:
         try:
             if must_exist and not await session.has_tables():
                 raise DatabaseRejected(
-                    "it has no Strongroom tables: check the database's name and `table`. Vault's table cannot be read"
+                    "no Strongroom tables found: check the database name and `table`. Vault's table is not supported"
                 )
             await session.create_tables()
         finally:
@@ -132,10 +132,10 @@ class DatabaseConnector:
             session.terminate()
 
     def record_format(self, number: int) -> None:
-        """Record the format that a query returned. Raises LocalCopyDiverged if this program cannot read it."""
+        """Record the format that a query returned. Raises LocalCopyDiverged if this version cannot read it."""
         if number > LATEST_FORMAT:
             raise LocalCopyDiverged(
-                f"the database has format {number}; this program supports {LATEST_FORMAT}: use a newer version"
+                f"the database has format {number}; this version supports {LATEST_FORMAT}: use a newer version"
             )
         self.format = max(self.format, number)
 
@@ -152,7 +152,7 @@ class DatabaseConnector:
                 if loop.time() >= deadline:
                     other_host = host or "another address"
                     raise DatabaseRejected(
-                        f'node_id "{self._node_id}" is in use by a node at {other_host}, and this node is'
+                        f'node_id "{self._node_id}" is in use by a node at {other_host}, and this node is at'
                         f" {address}. Set a unique node_id on each node, or stop the other node"
                     )
                 await asyncio.sleep(RETRY_SECONDS)

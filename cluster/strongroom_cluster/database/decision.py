@@ -80,13 +80,13 @@ def describe_divergence(position: CopyPosition, extent: LogExtent, directory: st
         reason = "this node's local copy was created from a different database"
     elif position.index > extent.last_index:
         reason = (
-            f"this node has applied entry {position.index}, and the database ends at"
+            f"this node has applied entry {position.index}, but the last index in the database is"
             f" {extent.last_index}: it was restored"
             " from a backup, or lost acknowledged entries in a database failover"
         )
     elif position.index and extent.term not in {None, position.term}:
         reason = (
-            f"entry {position.index} in the database, which ends at {extent.last_index}, differs from that in this"
+            f"entry {position.index} in the database (last index {extent.last_index}) differs from that in this"
             " node's copy: the database was restored from a backup, or lost entries in a database failover"
         )
     else:

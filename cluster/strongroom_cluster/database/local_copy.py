@@ -67,7 +67,7 @@ class LocalCopy:
         elif kind == NOOP_ENTRY:
             self.machine.apply_noop(index, term)
         else:
-            raise CommandInvalid(f"entry {index} is of kind {kind.hex()}, which this program does not support")
+            raise CommandInvalid(f"entry {index} has the unsupported type {kind.hex()}")
 
     def replace(self, file: Path, *, is_restored: bool) -> None:
         """Replace the entire copy with a synced store file."""

@@ -185,7 +185,7 @@ class DatabaseStore:
         """
         leader = self.log.leader
         if leader is None or leader == self.settings.node_id:
-            raise ForwardRejected("no other node is known to be active")
+            raise ForwardRejected("no active node is known to forward the request to")
         return await self.peer_connections.forward(leader, self.log.leader_address, header, payload, timeout_seconds)
 
 

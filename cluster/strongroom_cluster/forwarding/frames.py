@@ -124,7 +124,7 @@ def encode(frame: Frame, peer_format: int = formats.LATEST_FORMAT) -> bytes:
 def check_size_limits(header: Mapping[str, str], payload: bytes) -> None:
     """Raise ForwardFrameInvalid unless a request or response is within the size limits."""
     if len(payload) > PAYLOAD_BYTES_MAX:
-        raise ForwardFrameInvalid(f"more than {PAYLOAD_BYTES_MAX} bytes cannot be forwarded")
+        raise ForwardFrameInvalid(f"the payload exceeds the forwarding limit of {PAYLOAD_BYTES_MAX} bytes")
     if len(header) > HEADER_PAIRS_MAX:
         raise ForwardFrameInvalid(f"a header has more than {HEADER_PAIRS_MAX} fields")
     if any(len(text.encode(errors="replace")) > TEXT_BYTES_MAX for pair in header.items() for text in pair):
@@ -144,6 +144,6 @@ def decode(body: bytes | memoryview) -> Frame:
         frame: Frame = _decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         if formats.is_from_newer_version(body, _CODES):
-            raise FrameTypeUnknown("a frame is of an unknown kind") from error
+            raise FrameTypeUnknown("a frame has an unknown type") from error
         raise ForwardFrameInvalid("a frame is malformed, or has a field that is too large") from error
     return frame

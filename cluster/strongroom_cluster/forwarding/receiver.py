@@ -192,7 +192,7 @@ class _ReceiverLink(ForwardLink):
 
     def _start_request(self, request_frame: RequestFrame) -> None:
         if request_frame.number <= self._last_request_number:
-            raise ForwardFrameInvalid("a request number was repeated")
+            raise ForwardFrameInvalid("received a duplicate or out-of-order request number")
         owner = self._owner
         if self._is_closing:
             return  # the shutdown frame has already notified the peer
@@ -226,7 +226,7 @@ class _ReceiverLink(ForwardLink):
             )
         except TimeoutError:
             response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, "the active node did not finish in time"), self.peer_format
+                OutcomeUnknownFrame(request_frame.number, "the request timed out on the active node"), self.peer_format
             )
         except ForwardFrameInvalid as error:
             response_frame = encode(
@@ -236,6 +236,6 @@ class _ReceiverLink(ForwardLink):
         except Exception as error:  # noqa: BLE001  -- a task supervisor; the outcome is unknown
             _log.error("forwarded request failed", peer=self.peer, error=type(error).__name__)
             response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, "the active node failed"), self.peer_format
+                OutcomeUnknownFrame(request_frame.number, "internal error on the active node"), self.peer_format
             )
         self.send(response_frame)

@@ -348,7 +348,7 @@ class _InFlightLimit:
         """Reserve capacity until `release`. Raises ForwardRejected if too many requests are already waiting."""
         if self._waiters or not self._has_capacity(size):
             if len(self._waiters) >= WAITING_MAX:
-                raise ForwardRejected("too many requests wait for the active node")
+                raise ForwardRejected("too many requests are waiting for the active node")
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._waiters.append((waiter, size))
             try:

@@ -52,9 +52,9 @@ class Tables:
     def __init__(self, database: str, prefix: str) -> None:
         """Name the tables in `database` that begin with `prefix`. Raises MySQLSettingInvalid or TablePrefixInvalid."""
         if not _is_valid_name(database, NAME_LENGTH_MAX) or database.endswith(" "):
-            raise MySQLSettingInvalid(f"database must have 1 to {NAME_LENGTH_MAX} characters that MySQL allows")
+            raise MySQLSettingInvalid(f"database must be a valid MySQL name of 1 to {NAME_LENGTH_MAX} characters")
         if not _is_valid_name(prefix, PREFIX_LENGTH_MAX):
-            raise TablePrefixInvalid(f"table must have 1 to {PREFIX_LENGTH_MAX} characters that MySQL allows")
+            raise TablePrefixInvalid(f"table must be a valid MySQL name of 1 to {PREFIX_LENGTH_MAX} characters")
         self._database = database
         self._prefix = prefix
         self.leader, self.log, self.nodes = self._qualify("lead"), self._qualify("log"), self._qualify("nodes")

@@ -81,7 +81,7 @@ def _list_unsupported_settings(variables: Mapping[str, str]) -> Iterator[str]:
     version = variables.get("version", "")
     numbers = tuple(int(number) for number in re.findall("[0-9]{1,9}", version)[:2])
     if numbers < (_MARIADB_VERSION_MIN if "mariadb" in version.lower() else _MYSQL_VERSION_MIN):
-        yield f"the server has version {version}: MySQL 8.0 or MariaDB 10.6 is the oldest that is supported"
+        yield f"the server has version {version}: the minimum is MySQL 8.0 or MariaDB 10.6"
     if variables.get("wsrep_on") == "ON" and variables.get("wsrep_provider", "none").lower() != "none":
         yield f"Galera (wsrep_on = ON) is not supported: {_LOCAL_LOCKS_REASON}"
     if variables.get("group_replication_group_name") and variables["group_replication_single_primary_mode"] != "ON":
@@ -104,6 +104,6 @@ def _list_risks(variables: Mapping[str, str]) -> Iterator[str]:
         if variables.get("log_bin") != "ON":
             yield f"{prefix}_enabled has no effect with log_bin = OFF: {_DATA_LOSS_RISK}"
         if (timeout := int(variables[f"{prefix}_timeout"])) < SEMISYNC_TIMEOUT_MILLISECONDS_MIN:
-            yield f"the database runs with {prefix}_timeout = {timeout}: after that many ms, {_DATA_LOSS_RISK}"
+            yield f"the database runs with {prefix}_timeout = {timeout}: after this timeout (in ms), {_DATA_LOSS_RISK}"
         if variables.get(f"{prefix}_{wait_variable}") == "OFF":
             yield f"the database runs with {prefix}_{wait_variable} = OFF: {_DATA_LOSS_RISK}"

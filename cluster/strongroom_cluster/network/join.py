@@ -91,7 +91,7 @@ class JoinGrant:
 def validate_node_id(node_id: str) -> str:
     """Return the ID. Raises JoinRejected unless it is 1 to 128 letters, digits, dots, dashes and underscores."""
     if not _NODE_ID.fullmatch(node_id):
-        raise JoinRejected("a node id is 1 to 128 letters, digits, dots, dashes and underscores, like a host name")
+        raise JoinRejected("a node ID must consist of 1 to 128 letters, digits, dots, dashes and underscores")
     return node_id
 
 
@@ -99,7 +99,7 @@ def validate_address(address: str) -> str:
     """Return the address. Raises JoinRejected unless it is a host:port that another node could dial."""
     host, colon, port = address.rpartition(":")
     if not colon or "://" in address or not parse_port(port):
-        raise JoinRejected("a cluster address is host:port, with nothing before or after")
+        raise JoinRejected("a cluster address must be host:port, without a scheme or path")
     is_bracketed = host.startswith("[") and host.endswith("]")
     try:
         parsed = ipaddress.ip_address(host[1:-1] if is_bracketed else host)
@@ -108,9 +108,9 @@ def validate_address(address: str) -> str:
             raise JoinRejected("a cluster address has no valid host") from None
         return address
     if is_bracketed is not (parsed.version == 6) or "%" in host:
-        raise JoinRejected("a cluster address is host:port, with an IPv6 host in brackets")
+        raise JoinRejected("a cluster address must be host:port, with an IPv6 host in brackets")
     if parsed.is_unspecified or parsed.is_multicast:
-        raise JoinRejected("a cluster address must be one that other nodes can dial")
+        raise JoinRejected("a cluster address must not be an unspecified or multicast address")
     return address
 
 
@@ -141,7 +141,7 @@ def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterab
     A member that rejoins has an empty disk and has lost what it acknowledged, so it must be removed first.
     """
     if candidate.reads < members.format:
-        raise JoinRejected("the node is of an older version than the cluster: install the version of the other nodes")
+        raise JoinRejected("the node runs an older version than the cluster: upgrade it before joining")
     if candidate.node_id in members.voters:
         require_replaceable(peers, candidate.node_id)
     owner = {address: name for name, address in members.addresses.items()}.get(candidate.address)
@@ -151,7 +151,7 @@ def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterab
             " use a unique address, or remove that member"
         )
     if candidate.node_id not in members and len(members.addresses) >= MEMBERS_MAX:
-        raise JoinRejected(f"the cluster has {MEMBERS_MAX} members already")
+        raise JoinRejected(f"the cluster has reached the limit of {MEMBERS_MAX} members")
 
 
 # The active node
@@ -201,7 +201,7 @@ class JoinChallenger:
         if nonce in self._solved_challenges:
             raise JoinRejected(f"the challenge was already used: {NEW_CHALLENGE_ADVICE}")
         if len(self._solved_challenges) >= SOLVED_CHALLENGES_MAX:
-            raise JoinRejected("too many nodes join at once: try again in a minute")
+            raise JoinRejected("too many nodes are joining at once: try again in a minute")
         self._solved_challenges[nonce] = expires_at
 
     def seal_grant(
@@ -238,7 +238,7 @@ class _Salt:
 def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCandidate) -> bytes:
     """Compute the proof that this node has the join key. Raises JoinFailed if the challenge used another key."""
     if not _SALT_BYTES < len(challenge) <= CHALLENGE_BYTES_MAX:
-        raise JoinFailed("the challenge has a wrong size")
+        raise JoinFailed("the challenge has an invalid size")
     try:
         nonce, node_id, _ = _read_challenge(
             AEAD(_derive_subkey(join_key, challenge[:_SALT_BYTES], _CHALLENGE_LABEL)), challenge
@@ -253,7 +253,7 @@ def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCand
 def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: JoinCandidate) -> JoinGrant:
     """Decrypt the active node's grant. Raises JoinFailed."""
     if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
-        raise JoinFailed("the active node's grant has a wrong size")
+        raise JoinFailed("the active node's grant has an invalid size")
     cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT_LABEL))
     try:
         match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):

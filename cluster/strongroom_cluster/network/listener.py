@@ -86,7 +86,7 @@ class ClusterListener:
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return
         except OSError as error:  # probably out of file descriptors; the socket stays readable, so back off
-            self.rejection_log.report_rejection(f"cannot accept: {error}", "")
+            self.rejection_log.report_rejection(f"accept failed: {error}", "")
             loop = asyncio.get_running_loop()
             loop.remove_reader(server_socket)
             loop.call_later(_ACCEPT_RETRY_SECONDS, self._listen)
@@ -113,7 +113,9 @@ class ClusterListener:
                     lambda: dispatcher, client_socket, ssl=self._context
                 )
         except (OSError, TimeoutError) as error:
-            self.rejection_log.report_rejection(f"no handshake: {str(error) or 'timeout'}", dispatcher.remote_address)
+            self.rejection_log.report_rejection(
+                f"TLS handshake failed: {str(error) or 'timeout'}", dispatcher.remote_address
+            )
 
     def _on_handshake_done(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket, host: str) -> None:
         self._handshakes[host] -= 1

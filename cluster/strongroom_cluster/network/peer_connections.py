@@ -163,7 +163,7 @@ class PeerConnections:
         if self._outgoing is None:
             raise ForwardRejected("this node is not participating in its cluster")
         if not self._unmuted.is_set():
-            raise ForwardRejected("this node is silent for a drill")
+            raise ForwardRejected("cluster traffic is suspended on this node for a drill")
         return await self._outgoing.forward(peer, address, header, payload, timeout_seconds)
 
     async def probe(self, peer: str, address: str, header: Mapping[str, str], timeout_seconds: float) -> bool:

@@ -78,7 +78,7 @@ def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
         services.read(file, encoding="utf-8")
         return dict(services[parameters["service"]])
     except (configparser.Error, UnicodeDecodeError, KeyError):  # their messages quote lines of the file
-        raise ConnectionURLInvalid(f"{file} is malformed, or lacks the service that is named") from None
+        raise ConnectionURLInvalid(f"{file} is malformed, or does not define the requested service") from None
 
 
 def _require_files(info: Conninfo) -> None:
@@ -88,4 +88,4 @@ def _require_files(info: Conninfo) -> None:
     for name in ("sslrootcert", "sslcert"):
         file = info.options.get(name, SYSTEM_CAS)
         if file != SYSTEM_CAS and not Path(file).exists():
-            raise ConnectionURLInvalid(f"{name} of connection_url names a file that does not exist")
+            raise ConnectionURLInvalid(f"{name} in connection_url refers to a file that does not exist")

@@ -200,7 +200,7 @@ _TEMPLATES: Final = Statements(
 def build_statements(prefix: str, schema: str = "") -> Statements:
     """Build the statements for the tables in `schema` whose names begin with `prefix`. Raises TablePrefixInvalid."""
     if not prefix.isprintable() or not 0 < len(prefix.encode()) <= NAME_BYTES_MAX:
-        raise TablePrefixInvalid(f"table must have 1 to {NAME_BYTES_MAX} bytes, all of them printable")
+        raise TablePrefixInvalid(f"table must be 1 to {NAME_BYTES_MAX} bytes of printable characters")
     qualifier = f"{quote_identifier(schema)}." if schema else ""
     names = {name: qualifier + quote_identifier(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
     statements = {

@@ -53,5 +53,5 @@ def _find_file(info: Conninfo, option: str, default_name: str) -> str | None:
 
 def _parse_version(name: str) -> ssl.TLSVersion:
     if name not in _VERSIONS:
-        raise ValueError(f"a TLS version is one of {', '.join(_VERSIONS)}")
+        raise ValueError(f"the TLS version must be one of {', '.join(_VERSIONS)}")
     return _VERSIONS[name]

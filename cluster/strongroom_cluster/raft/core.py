@@ -133,7 +133,7 @@ class RaftCore:
         """
         self._require_proposable()
         if self.journal.members_index > self.raft.commit_index:
-            raise ProposalRejected("another change of members is not committed yet")
+            raise ProposalRejected("another membership change is not committed yet")
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
             raise ProposalRejected("the leader must transfer leadership before it is removed")
@@ -170,7 +170,7 @@ class RaftCore:
         """Durably write the first configuration entry to an empty log. All initial members start with this entry."""
         journal = self.journal
         if journal.last_index or self.raft.term:
-            raise ProposalRejected("this node has a log already")
+            raise ProposalRejected("cannot bootstrap: this node already has Raft state")
         journal.add(bytes([KIND_MEMBERS]) + encode_members(members), 1, 0)
         journal.write(journal.take_unwritten())
         journal.mark_written()
@@ -292,9 +292,9 @@ class RaftCore:
             self.transfer.send_timeout_now_if_ready(current_time)
         elif self.disks.should_transfer_leadership(current_time):
             if self.raft.is_established_leader:
-                self.start_leadership_transfer(reason="no space")
+                self.start_leadership_transfer(reason="insufficient disk space")
             elif self.space.is_full:
-                self.elections.step_down("no space for its first entry")
+                self.elections.step_down("no disk space for the first entry of the term")
 
     def take_next_write(self) -> JournalWrite | None:
         """Return the next journal write, or None. Call `on_synced` before requesting another."""

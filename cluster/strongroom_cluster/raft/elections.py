@@ -21,7 +21,7 @@ from strongroom_cluster.raft.syncobj import SyncObjRaft
 _NEVER: Final = float("inf")
 
 # Reasons for losing leadership.
-REASON_NO_QUORUM: Final = "no majority responds"
+REASON_NO_QUORUM: Final = "lost contact with a quorum"
 REASON_NEWER_TERM: Final = "another node has a newer term"
 REASON_TRANSFERRED: Final = "leadership transferred"
 

@@ -215,8 +215,8 @@ def decode(body: bytes) -> Message:
         message: Message = _decode(body)
     except msgspec.MsgspecError as error:
         if formats.is_from_newer_version(body, _CODES):
-            raise MessageTypeUnknown("a message is of an unknown kind") from error
-        raise MessageInvalid("a frame is not readable") from error
+            raise MessageTypeUnknown("a message has an unknown type") from error
+        raise MessageInvalid("a frame cannot be decoded") from error
     if type(message) is AppendEntries:
         _require_entry_sequence(message)
     return message

@@ -58,7 +58,7 @@ class InFlightProposals:
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._context.stats.undecided += 1
                 self._core.abandon_proposal(proposal.log_index)
-                proposal.future.set_exception(ProposalTimedOut("no majority responded in time"))
+                proposal.future.set_exception(ProposalTimedOut("timed out waiting for a quorum"))
 
     def fail_all(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
         """Fail all proposals with `error`, because this node will not learn their outcome."""

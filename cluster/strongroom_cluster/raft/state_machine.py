@@ -74,7 +74,7 @@ class RaftStateMachine:
         elif kind == KIND_RESTORE:
             self._restore(index, term, payload)
         else:
-            raise CommandInvalid(f"entry {index} is of kind {kind}, which this program does not support")
+            raise CommandInvalid(f"entry {index} has the unsupported type {kind}")
 
     def open_snapshot(self) -> SnapshotReader:
         """Open a snapshot of the current state that can be read while the store changes."""

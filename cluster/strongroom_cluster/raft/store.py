@@ -210,7 +210,7 @@ class RaftStore:
         leader = self.log.leader
         address = self.log.members.addresses.get(leader or "")
         if leader is None or address is None or leader == self.settings.node_id:
-            raise ForwardRejected("no other node is known to be active")
+            raise ForwardRejected("no active node is known to forward the request to")
         started_at, stats = time.perf_counter(), self.log.stats
         try:
             return await self.peer_connections.forward(leader, address, header, payload, timeout_seconds)
@@ -374,7 +374,7 @@ def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_rec
         raise LogDiverged(
             f"the journal ends at {end.last_index}, but {acknowledged.watermark.last_index} was acknowledged, and"
             " no other node has the missing entries: restore the journal's files or a snapshot; to accept the loss,"
-            " name this node in peers.json"
+            " list this node in peers.json"
         )
     else:
         _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **indexes)
@@ -409,7 +409,7 @@ def _require_raft_store(path: Path, machine: StateMachine) -> None:
     """Raise StoreCorrupt for a store without a configuration: a standalone store has a different journal format."""
     if machine.applied_index and machine.backend.get(MEMBERS_KEY) is None:
         raise StoreCorrupt(
-            f'{path} belongs to a node without a cluster: open it as storage "file", or choose another path'
+            f'{path} contains the data of a standalone node: open it as storage "file", or choose another path'
         )
 
 

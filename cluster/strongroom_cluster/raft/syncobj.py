@@ -62,7 +62,7 @@ def require_private_names(
         missing += [name for name in REQUIRED_FIELDS if not hasattr(instance, name)]
     if missing or version != REQUIRED_VERSION:
         raise LibraryIncompatible(
-            f"pysyncobj {REQUIRED_VERSION} is needed, this is {version}; names missing: {', '.join(missing) or 'none'}"
+            f"pysyncobj {REQUIRED_VERSION} is required, found {version}; missing names: {', '.join(missing) or 'none'}"
         )
 
 

@@ -39,13 +39,13 @@ class RaftTimings:
     def __post_init__(self) -> None:
         """Raise ValueError if the timings are inconsistent."""
         if not 0 < self.tick_seconds <= self.heartbeat_seconds:
-            raise ValueError("the tick must be positive and not above the heartbeat")
+            raise ValueError("the tick interval must be positive and must not exceed the heartbeat interval")
         if not self.heartbeat_seconds * 3 < self.election_seconds_min < self.election_seconds_max:
             raise ValueError(
-                "an election timeout must be more than three heartbeats, and its maximum above its minimum"
+                "the minimum election timeout must exceed three heartbeat intervals and be less than the maximum"
             )
         if not self.heartbeat_seconds * 2 < self.quorum_seconds_max <= self.election_seconds_min:
-            raise ValueError("the quorum timeout must be between two heartbeats and the election minimum")
+            raise ValueError("the quorum timeout must be between two heartbeats and the minimum election timeout")
         timeouts = (self.connect_seconds_max, self.reconnect_seconds, self.transfer_seconds_max)
         if min(timeouts) <= 0 or min(self.commit_seconds_max, self.read_seconds_max) < self.election_seconds_max:
             raise ValueError("timeouts must be positive, and client timeouts must cover at least one election")

@@ -362,7 +362,7 @@ class _Link(asyncio.Protocol):
 
     def _require_greeting(self) -> None:
         if not self._has_greeted and not self.is_closed:
-            self._owner.rejection_log.report_rejection("no greeting in time", self.peer)
+            self._owner.rejection_log.report_rejection("timed out waiting for the peer's greeting", self.peer)
             self.abort()
 
     def _handle_frame(self, body: bytes) -> None:

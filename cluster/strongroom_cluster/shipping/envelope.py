@@ -49,7 +49,7 @@ class EnvelopeHeader(NamedTuple):
 def read_header(message: bytes) -> EnvelopeHeader:
     """Return the header of a signed message or a session message. Raises EnvelopeInvalid."""
     if len(message) <= _HEADER_BYTES or not message.startswith((VERSION, SESSION_VERSION)):
-        raise EnvelopeInvalid("this is not a replication message that this version can read")
+        raise EnvelopeInvalid("the replication message is malformed or has an unsupported version")
     return EnvelopeHeader(message[1 : 1 + KEYS_BYTES], message[1 + KEYS_BYTES : _HEADER_BYTES])
 
 

@@ -163,7 +163,7 @@ class SnapshotParser:
         try:
             keys_and_records = msgpack.unpackb(packed, use_list=True, max_ext_len=0, max_map_len=0, max_str_len=0)
         except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
-            raise SnapshotInvalid("a block is not readable") from error
+            raise SnapshotInvalid("a block cannot be decoded") from error
         if (
             type(keys_and_records) is not list
             or len(keys_and_records) % 2

@@ -120,7 +120,7 @@ def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str
         case (("DNS", str(name)),) if name:
             return name, peer_format
         case _:
-            raise CertificateInvalid("a certificate does not name exactly one node")
+            raise CertificateInvalid("the peer certificate must have exactly one DNS SAN, the node ID")
 
 
 def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:

@@ -149,11 +149,11 @@ async def test_modified_archive_is_rejected_without_force(stage):
     edited = {**files, layout.META_FILE: meta, layout.STATE_FILE: state}
     with pytest.raises(ArchiveInvalid, match="SHA256SUMS"):
         stage.unpack(build_tar(edited))
-    with pytest.raises(ArchiveInvalid, match="without its keys"):
+    with pytest.raises(ArchiveInvalid, match="failed authentication"):
         stage.unpack(build_tar_with_recomputed_sums(edited))
     assert stage.unpack(build_tar_with_recomputed_sums(edited), is_forced=True).has_same_keys
     other = {**files, layout.SEALED_SUMS_FILE: layout.SumsSealer(OTHER_ROOT).seal(files[layout.SUMS_FILE])}
-    with pytest.raises(ArchiveInvalid, match="without its keys"):
+    with pytest.raises(ArchiveInvalid, match="failed authentication"):
         stage.unpack(build_tar(other))
 
 
@@ -304,7 +304,7 @@ async def test_record_one_index_after_the_snapshot_is_rejected(stage):
     store = await create_store()
     records = {key: stored for key, stored in store.backend.open_read_view().items() if layout.is_archived(key)}
     records[b"k"] = (store.applied_index + 1).to_bytes(8, "big") + b"\x00x"
-    with pytest.raises(ArchiveInvalid, match="newer than"):
+    with pytest.raises(ArchiveInvalid, match="exceeds the snapshot index"):
         stage.unpack(forge_archive(store, records.items()))
 
 

@@ -171,7 +171,8 @@ async def test_startup_fails_with_recovery_instructions_if_the_database_lost_app
     await harness.stop("a")
     await harness.sql(f"DELETE FROM {{log}} WHERE index = {index}")
     with pytest.raises(
-        StoreCorrupt, match=rf"applied entry {index}, and the database ends at {index - 1}.*empty {tmp_path}"
+        StoreCorrupt,
+        match=rf"applied entry {index}, but the last index in the database is {index - 1}.*empty {tmp_path}",
     ):
         await harness.start("a")
 

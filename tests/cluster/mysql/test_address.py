@@ -31,9 +31,9 @@ def test_repr_hides_the_password():
 
 @pytest.mark.parametrize("name", ["", "x" * 65, "a\nb", "a\x00", "\N{KEY}"])
 def test_a_name_that_mysql_cannot_store_is_rejected(name):
-    with pytest.raises(ClusterError, match="database must have"):
+    with pytest.raises(ClusterError, match="database must be a valid"):
         Tables(name, "vault")
-    with pytest.raises(ClusterError, match="table must have"):
+    with pytest.raises(ClusterError, match="table must be a valid"):
         Tables("vault", name[:58])
 
 

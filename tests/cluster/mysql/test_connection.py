@@ -145,7 +145,7 @@ def build_greeting(plugin: bytes) -> bytes:
 @pytest.mark.parametrize(
     ("greeting", "has_ca", "error", "reason"),
     [
-        (build_greeting(b"mysql_native_password"), True, DatabaseRejected, "the server has no TLS"),
+        (build_greeting(b"mysql_native_password"), True, DatabaseRejected, "does not support TLS"),
         (build_greeting(b"mysql_clear_password"), False, DatabaseRejected, "password in plaintext"),
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", False, DatabaseUnreachable, "127.0.0.1"),
         (b"\x01\x00\x00\x00\x0a", False, DatabaseUnreachable, "not a MySQL server"),

@@ -336,5 +336,5 @@ def test_truncated_proof_is_rejected(challenger: JoinChallenger, size: int) -> N
 def test_valid_proof_for_an_invalid_address_is_rejected(challenger: JoinChallenger) -> None:
     candidate = replace(CANDIDATE, address="0.0.0.0:8201")
     challenge = challenger.issue_challenge("n4", 100.0)
-    with pytest.raises(JoinRejected, match="can dial"):
+    with pytest.raises(JoinRejected, match="unspecified or multicast"):
         challenger.verify_proof(challenge, solve_challenge(KEY, challenge, candidate), candidate, 101.0)

@@ -47,7 +47,7 @@ def test_missing_parameters_come_from_the_service_file_then_from_the_environment
     assert parse("postgres://me@db:1", **environ) == ({"user": "me"}, (("db", 1),))
     expected = {"user": "env", "password": "100%", "dbname": "app"}
     assert parse("service=vault dbname=app", **environ) == (expected, (("three", 6432),))
-    with pytest.raises(ConnectionURLInvalid, match="lacks the service"):
+    with pytest.raises(ConnectionURLInvalid, match="does not define the requested service"):
         parse("service=other", **environ)
 
 
@@ -56,8 +56,8 @@ def test_missing_parameters_come_from_the_service_file_then_from_the_environment
     [
         ("channel_binding=require", "requires channel_binding, which is not supported"),
         ("gssencmode=require", "requires gssencmode, which is not supported"),
-        ("sslmode=verify-full&sslrootcert=/no/such/file", "sslrootcert of connection_url names a file that does not"),
-        ("sslrootcert=system&ssl_min_protocol_version=1.3", "a TLS version is one of"),
+        ("sslmode=verify-full&sslrootcert=/no/such/file", "sslrootcert in connection_url refers to a file that does"),
+        ("sslrootcert=system&ssl_min_protocol_version=1.3", "the TLS version must be one of"),
     ],
 )
 def test_unsupported_or_invalid_security_parameter_is_rejected(query, message):

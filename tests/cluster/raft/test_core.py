@@ -102,7 +102,7 @@ def test_membership_changes_are_serialized_and_cannot_remove_the_leader() -> Non
         leader_core.change_members(Members({leader_core.name: "h:1"}), results.append)
     other = next(name for name in names if name != leader_core.name)
     index = leader_core.change_members(leader_core.configuration.members.without(other), results.append)
-    with pytest.raises(ProposalRejected, match="another change"):
+    with pytest.raises(ProposalRejected, match="another membership change"):
         leader_core.change_members(leader_core.configuration.members.with_learner("n9", "h:1"), results.append)
     world.run_for(0.5)
     assert results == [index]

@@ -105,7 +105,7 @@ def test_step_down_is_logged_with_its_reason() -> None:
     with capture_logs() as logs:
         world._cut = {(old_leader, other) for other in others} | {(other, old_leader) for other in others}
         world.run_for(2)
-    assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["no majority responds"]
+    assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["lost contact with a quorum"]
     with capture_logs() as logs:
         world._cut.clear()
         new_leader = find_leader_name(world)

@@ -36,7 +36,7 @@ def test_first_release_can_read_the_membership_until_the_format_is_raised() -> N
         assert decode_members(encode_members(upgraded)) == upgraded
         with pytest.raises(MembershipChangeRejected):
             require_single_change(upgraded, THREE)
-    with pytest.raises(MembersInvalid, match="too old"):
+    with pytest.raises(MembersInvalid, match="upgrade this node"):
         decode_members(encode_members(replace(THREE, format=LATEST_FORMAT + 1)))
 
 

@@ -377,7 +377,7 @@ async def test_file_storage_directory_is_rejected_by_raft(tmp_path):
     await store.start()
     await store.barrier.keyring.initialize(ROOT_KEY)
     await store.close()
-    with pytest.raises(StoreCorrupt, match="without a cluster"):
+    with pytest.raises(StoreCorrupt, match="standalone node"):
         open_single_node(tmp_path)
 
 

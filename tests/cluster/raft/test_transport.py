@@ -326,7 +326,7 @@ async def test_oversized_frame_is_rejected(server) -> None:
 async def test_malformed_message_closes_the_members_connection(server) -> None:
     _, recorder = server
     await assert_rejected(
-        server, create_client_context(), build_frame(GREETING) + build_frame(b"\x80\x04\x95."), "not readable"
+        server, create_client_context(), build_frame(GREETING) + build_frame(b"\x80\x04\x95."), "cannot be decoded"
     )
     await until(recorder, lambda: recorder.events == ["+n2", "-n2"])
 

@@ -65,7 +65,7 @@ def find_peers_file(directory: Path) -> Path | None:
     """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
     existing_files = [directory / location for location in _PEERS_FILE_LOCATIONS if (directory / location).exists()]
     if len(existing_files) > 1:
-        raise QuorumRecoveryRejected(f"there are both {existing_files[0]} and {existing_files[1]}: keep one")
+        raise QuorumRecoveryRejected(f"both {existing_files[0]} and {existing_files[1]} exist: remove one")
     return existing_files[0] if existing_files else None
 
 
@@ -89,7 +89,7 @@ def parse_peers_file(path: Path, node_id: str) -> Members:
             raise QuorumRecoveryRejected(f"{path}: entry {number} has a duplicate id or address")
         (voters if is_voter else learners)[name] = address
     if node_id not in voters and node_id not in learners:
-        raise QuorumRecoveryRejected(f'{path} does not name this node, "{node_id}"')
+        raise QuorumRecoveryRejected(f'{path} does not list this node, "{node_id}"')
     if not voters:
         raise QuorumRecoveryRejected(f"{path}: at least one node must be a voter")
     try:
@@ -132,9 +132,7 @@ def begin_quorum_recovery(directory: Path, node_id: str, current_members: Member
         return
     members = parse_peers_file(path, node_id)
     if not current_members.voters:
-        raise QuorumRecoveryRejected(
-            f"{path}: this node has no data of a cluster that could be recovered; remove the file"
-        )
+        raise QuorumRecoveryRejected(f"{path}: this node has no cluster state to recover; remove the file")
     # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
     # node may not have.
     generation = max(current_members.generation + 1, int(now))

@@ -207,7 +207,7 @@ class RestoreCoordinator:
             )
         elif current_time - self._progress_at > IDLE_TIMEOUT_SECONDS:
             self.abort(
-                f"no majority staged the snapshot in time; it is missing on {', '.join(sorted(voters - staged_voters))}"
+                f"timed out staging the snapshot on a quorum; missing on {', '.join(sorted(voters - staged_voters))}"
             )
 
     # Leader side

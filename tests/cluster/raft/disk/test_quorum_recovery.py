@@ -80,12 +80,12 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
         (encode_peers(build_peer("n0", "10.0.0.1")), "address of entry 1"),
         (
             encode_peers(build_peer("n0", "https://10.0.0.1:8201")),
-            "address of entry 1: a cluster address is host:port, with nothing",
+            "address of entry 1: a cluster address must be host:port, without a scheme",
         ),
         (encode_peers(build_peer("n0", "0.0.0.0:8201")), "address of entry 1"),
         (encode_peers(build_peer("n0"), build_peer("n0", "10.0.0.2:1")), "entry 2 has a duplicate id"),
         (encode_peers(build_peer("n0"), build_peer("n1")), "entry 2 has a duplicate id or address"),
-        (encode_peers(build_peer("n1")), 'does not name this node, "n0"'),
+        (encode_peers(build_peer("n1")), 'does not list this node, "n0"'),
         (encode_peers(build_peer("n0", non_voter=True)), "at least one node must be a voter"),
         (encode_peers(build_peer("n0"), build_peer("x" * 254, "10.0.0.2:1")), "too long"),
         (" " * (quorum_recovery.PEERS_BYTES_MAX + 1), "larger than"),
@@ -101,7 +101,7 @@ def test_invalid_peers_file_is_rejected_and_changes_nothing(tmp_path: Path, text
 
 def test_recovery_of_a_node_without_data_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
-    with pytest.raises(QuorumRecoveryRejected, match="no data"):
+    with pytest.raises(QuorumRecoveryRejected, match="no cluster state"):
         begin_quorum_recovery(tmp_path, "n0", Members(), 0, 1000.0)
 
 
@@ -109,7 +109,7 @@ def test_peers_file_is_found_in_vaults_location_and_two_files_are_rejected(tmp_p
     (tmp_path / "raft").mkdir()
     (tmp_path / "raft" / "peers.json").write_text(encode_peers(build_peer("n0")))
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
-    with pytest.raises(QuorumRecoveryRejected, match="keep one"):
+    with pytest.raises(QuorumRecoveryRejected, match="exist: remove one"):
         begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     (tmp_path / "peers.json").unlink()
     begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
@@ -186,7 +186,7 @@ def test_membership_changes_preserve_the_generation() -> None:
     assert encode_members(Members({"a": "h:1"})) == encode_members(Members({"a": "h:1"}, {}, 0))
     with pytest.raises(MembersInvalid):
         decode_members(encode_members(members)[:-1] + b"\x00")
-    with pytest.raises(MembershipChangeRejected, match="operator"):
+    with pytest.raises(MembershipChangeRejected, match="changed concurrently"):
         require_single_change(members, Members({"a": "h:1"}))
 
 
@@ -359,7 +359,7 @@ async def test_invalid_peers_file_prevents_startup(cluster):
     await cluster.kill("n0")
     path = cluster.folder / "n0" / "peers.json"
     path.write_text(encode_peers(build_peer("n7")))
-    with pytest.raises(StoreCorrupt, match="does not name this node"):
+    with pytest.raises(StoreCorrupt, match="does not list this node"):
         await cluster.start("n0")
     path.unlink()
     await cluster.start("n0")

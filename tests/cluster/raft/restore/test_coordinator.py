@@ -227,7 +227,7 @@ def test_restore_without_progress_times_out() -> None:
     world.post = post
     restore = RestoreRequest(world, leader_node)
     world.run_for(coordinator.IDLE_TIMEOUT_SECONDS + 1)
-    assert "no majority staged the snapshot in time" in restore.reason
+    assert "timed out staging the snapshot on a quorum" in restore.reason
     assert all(name in restore.reason for name in world.nodes if name != leader_node.name)
     assert not restore.index
     write(leader_node, 5)
