@@ -104,7 +104,7 @@ class RaftCluster(ClusterComponents):
         """Bootstrap a single-node cluster before initialization. Raises BadRequest if the node is in another one."""
         log = self.log
         if log.members.addresses and set(log.members.addresses) != {self.node_info.node_id}:
-            raise BadRequest("this node belongs to a cluster already")
+            raise BadRequest("this node is already a member of a cluster")
         if not log.members.addresses:
             self.store.bootstrap()
         await self.store.enter(None)

@@ -167,7 +167,7 @@ class Gateway:
         try:
             return await self._handle_locally(request, RequiredIndex(), active_term, deadline)
         except NotActive as error:
-            raise ForwardRejected("this node is not active any more") from error
+            raise ForwardRejected("this node is no longer the active node") from error
 
     async def send(self, header: Mapping[str, str], payload: bytes) -> EncodedResponse:
         """Send a message to the active node, waiting for one if necessary. Raises Unavailable or CommitUnknown."""

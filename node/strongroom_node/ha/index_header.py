@@ -35,7 +35,7 @@ class ForeignIndex(PreconditionFailed):
     """The header names a write of another cluster, which this one has only if it replicates that cluster."""
 
     def __init__(self, cluster_id: str, index: int) -> None:
-        super().__init__(f"{INDEX_HEADER} is of another cluster")
+        super().__init__(f"{INDEX_HEADER} was issued by another cluster")
         self.cluster_id, self.index = cluster_id, index
 
 
@@ -65,9 +65,9 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
             version == "v1" and int(checksum, 16) == crc32(state.encode()) and text.count(":") == _FIELD_COUNT - 1
         )
     except ValueError as error:
-        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued") from error
+        raise BadRequest(f"{INDEX_HEADER} is malformed or was not issued by this server") from error
     if not (is_well_formed and index.isdigit() and len(index) <= _DIGITS_MAX):
-        raise BadRequest(f"{INDEX_HEADER} is not a value that this server has issued")
+        raise BadRequest(f"{INDEX_HEADER} is malformed or was not issued by this server")
     if cluster != cluster_id():
         raise ForeignIndex(cluster, int(index))
     return RequiredIndex(int(index), headers.get(INCONSISTENT_HEADER) == "forward-active-node")

@@ -62,11 +62,11 @@ class Membership:
                 raise BadRequest(str(error)) from error
             except ProposalOutcomeUnknown as error:
                 record_side_effect()
-                raise CommitUnknown("the members did not change in time") from error
+                raise CommitUnknown("timed out waiting for the membership change") from error
             except ProposalRejected as error:
                 if not self._log.is_active:
                     raise NotActive(str(error)) from error
-                raise Unavailable(f"the members cannot be changed now: {error}") from error
+                raise Unavailable(f"cluster membership cannot be changed now: {error}") from error
 
     def require_no_restore(self) -> None:
         """Raise Unavailable during a restore, when nodes must not join or change roles.
@@ -74,7 +74,7 @@ class Membership:
         A restore carries over the node records as they were when it started, so later changes would be lost.
         """
         if self.is_frozen:
-            raise Unavailable("a snapshot is being restored; try again when that is done")
+            raise Unavailable("a snapshot is being restored; retry when the restore has completed")
 
     async def remove(self, node_id: str) -> bool:
         """Remove a node, or return False if it is not a member. The active node transfers leadership first."""

@@ -72,7 +72,7 @@ class RootKeyDistributor:
         if 2 * len(holders & set(members.voters)) <= len(members.voters) and self._barrier.is_format_readable(
             KEY_TRANSFER_FORMAT
         ):
-            raise Unavailable("too few members can be reached to replace the root key; nothing has changed")
+            raise Unavailable("the root key was not replaced: a quorum of voters is unreachable")
         if missing := set(members.addresses) - holders:
             _log.info(
                 "new root key not delivered; these members will request it later", node_ids=",".join(sorted(missing))
@@ -99,7 +99,7 @@ class RootKeyDistributor:
             self._barrier.on_store_replaced()
         except RootKeyInvalid:
             if self._store.log.is_restored:
-                self._on_failure("the restored snapshot has other keys")
+                self._on_failure("the restored snapshot is encrypted with different keys")
             else:
                 self.on_root_key_missing()
         except StorageError as error:
@@ -120,7 +120,7 @@ class RootKeyDistributor:
                 self._barrier.keys.import_root_key(request.payload)
                 self._received_at = time.monotonic()
             elif not await self._send_key_message(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):
-                raise ForwardRejected("this member does not accept the root key at its address")
+                raise ForwardRejected("the root key could not be delivered to this member's cluster address")
         except StorageError as error:
             raise ForwardRejected(str(error)) from error
         return ForwardedResponse({}, b"")

@@ -53,9 +53,9 @@ def decode_echo(payload: bytes) -> NodeRecord:
     try:
         record = msgpack.decode(payload, type=NodeRecord)
     except DecodeError as error:
-        raise BadRequest("an echo cannot be read") from error
+        raise BadRequest("the echo request cannot be decoded") from error
     if not is_valid_record(record):
-        raise BadRequest("an echo contains invalid values")
+        raise BadRequest("the echo request contains invalid values")
     return record
 
 

@@ -65,9 +65,9 @@ def encode_request(request: Request) -> bytes:
     try:
         packed = _encode(wire_request)
     except (ValueError, TypeError, OverflowError, RecursionError) as error:
-        raise WireInvalid("a request cannot be sent to another node") from error
+        raise WireInvalid("the request cannot be encoded for forwarding") from error
     if len(packed) > PAYLOAD_BYTES_MAX:
-        raise WireInvalid(f"more than {PAYLOAD_BYTES_MAX} bytes cannot be sent to another node")
+        raise WireInvalid(f"the request exceeds the forwarding limit of {PAYLOAD_BYTES_MAX} bytes")
     return packed
 
 

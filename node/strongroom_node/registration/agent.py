@@ -88,7 +88,7 @@ def create_consul_agent(settings: Mapping[str, Any], environ: Mapping[str, str])
     token_file = environ.get("CONSUL_HTTP_TOKEN_FILE", "")
     if address.startswith("unix://"):
         if address == "unix://":
-            raise ValueError("address unix:// names no socket")
+            raise ValueError("address unix:// is missing the socket path")
         return ConsulAgent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
     has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
     scheme = "https" if has_tls else settings.get("scheme") or "http"

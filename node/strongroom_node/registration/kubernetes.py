@@ -53,7 +53,9 @@ class KubernetesRegistration:
             token, ca = ((self._directory / name).read_text().strip() for name in ("token", "ca.crt"))
             tls = web.create_tls_context(ca) if self._url.startswith("https:") else None
         except (OSError, ValueError) as error:
-            raise PublishFailed(f"{self._directory} has no token and certificate of an account: {error}") from error
+            raise PublishFailed(
+                f"cannot load the service account token and CA certificate from {self._directory}: {error}"
+            ) from error
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
             response = await web.send_request(
@@ -62,7 +64,9 @@ class KubernetesRegistration:
         except web.WebFailed as error:
             raise PublishFailed(f"the Kubernetes API is unreachable: {error}") from error
         if response.status == 403:
-            raise PublishFailed("the pod's account may not patch its pod: allow `get` and `patch` on pods in a role")
+            raise PublishFailed(
+                "the service account is not allowed to patch this pod: grant `get` and `patch` on pods in a Role"
+            )
         if response.status != 200:
             raise PublishFailed(f"the Kubernetes API responded with status {response.status}")
 
@@ -81,7 +85,7 @@ def make(
     for name, variable in (("namespace", "VAULT_K8S_NAMESPACE"), ("pod_name", "VAULT_K8S_POD_NAME")):
         names[name] = environ.get(variable, "") or str(settings.get(name) or "")
         if _NAME.fullmatch(names[name]) is None:
-            raise ValueError(f"{name} or {variable} must be set to the name that Kubernetes gave")
+            raise ValueError(f"{name} or {variable} must be set to a valid Kubernetes name")
     host, port = environ.get("KUBERNETES_SERVICE_HOST", ""), environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
         raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this process is not running in a pod")

@@ -47,7 +47,7 @@ async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: floa
     """Create a link that waits for a secondary, and return its activation token. Raises BadRequest."""
     state = context.store.read_latest()
     now = context.now()
-    require_phase(state, {Phase.RUNNING}, "only a primary issues activation tokens")
+    require_phase(state, {Phase.RUNNING}, "only a primary can issue activation tokens")
     if not _SECONDARY_ID.fullmatch(secondary_id):
         raise BadRequest("id must be 1 to 128 letters, digits, dots, dashes or underscores")
     links = {name: link for name, link in state.links.items() if link.peer_keys or link.secret_expire_time > now}
@@ -72,7 +72,7 @@ async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: floa
 async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
     """Delete a link. If it was activated, also rotate the barrier key, because that site has the current one."""
     state = context.store.read_latest()
-    require_phase(state, {Phase.RUNNING}, "only a primary revokes secondaries")
+    require_phase(state, {Phase.RUNNING}, "only a primary can revoke secondaries")
     link = state.links.get(secondary_id)
     if link is None:
         raise BadRequest('no secondary has this id; the command "replication status" lists them')
@@ -94,7 +94,7 @@ async def enable_secondary(
     require_replication_format(context)
     if not is_forced and (contents := _describe_contents(context)):
         raise BadRequest(
-            f"this cluster has {contents}, and a secondary's data is replaced; set force=true to discard it"
+            f"this cluster has {contents}, and enabling a secondary replaces all data; set force=true to discard it"
         )
     link, _, _ = await _activate_link(context, client, token, access)
     state = context.store.read_latest()
@@ -120,7 +120,7 @@ async def update_primary(
     is_behind = bool(state.timelines) and state.timelines[-1].supersedes(token.timeline)
     if is_behind and not is_forced:
         raise BadRequest(
-            "the token is from a primary that a later one replaced; set force=true to discard the later writes"
+            "the token is from a primary that has been superseded; set force=true to discard the later writes"
         )
     link, view, keyring = await _activate_link(context, client, token, access)
     # A former node knows the old key terms, and could read the new link keys in a later copy of the storage.

@@ -33,7 +33,7 @@ OPERATION_TOKEN_TTL_SECONDS: Final = 24 * 3600.0
 _OPERATION_TOKEN_HEADER: Final = "X-Vault-DR-Operation-Token"
 
 TOKEN_UNVERIFIABLE: Final = (
-    "this site is further behind its primary than max_staleness allows, so it cannot tell whether the token was"
+    "this site is further behind its primary than max_staleness allows, so it cannot check whether the token was"
     " revoked; use a DR operation token (operator generate-root -dr-token)"
 )
 

@@ -47,7 +47,7 @@ class SiteGate:
             if required.cluster_id not in sites:
                 raise required
             if time.monotonic() >= deadline:
-                raise PreconditionFailed("this site has not received the write that X-Vault-Index names")
+                raise PreconditionFailed("this site has not received the write required by X-Vault-Index")
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
     def _update_restriction(self, _previous: SiteState) -> None:

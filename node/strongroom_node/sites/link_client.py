@@ -87,7 +87,9 @@ class LinkClient:
             if isinstance(response.body, response_type) and response.view is not None:
                 contact.error = ""
                 return response.body, response.view
-            failure = LinkRejected(response.body.reason if isinstance(response.body, Rejection) else "wrong response")
+            failure = LinkRejected(
+                response.body.reason if isinstance(response.body, Rejection) else "unexpected response type"
+            )
             break
         contact.error = str(failure)
         raise failure

@@ -46,7 +46,7 @@ _log = structlog.get_logger("replication")
 TICKETS_MAX: Final = 64
 """Unused tickets per link. Each node of the other site holds at most a few."""
 
-UNKNOWN_LINK: Final = "this cluster does not know the link: its activation token is invalid, or was revoked"
+UNKNOWN_LINK: Final = "unknown replication link: its activation token is invalid or was revoked"
 TOKEN_USED: Final = "the activation token has already been used"
 
 _decode_request: Final = msgpack.Decoder(LinkRequest).decode
@@ -64,7 +64,7 @@ class LinkServer:
     def find_link(self, message: bytes) -> tuple[Link, bytes]:
         """Return the link that a message names, and its sender's public keys. Raises BadRequest or RequestTooLarge."""
         if len(message) > REQUEST_BYTES_MAX:
-            raise RequestTooLarge(f"a replication message has at most {REQUEST_BYTES_MAX} bytes")
+            raise RequestTooLarge(f"the replication message exceeds the limit of {REQUEST_BYTES_MAX} bytes")
         try:
             receiver, sender = read_header(message)
         except EnvelopeInvalid as error:

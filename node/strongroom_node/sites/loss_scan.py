@@ -71,7 +71,7 @@ async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> 
     history = context.history
     index = last_surviving.index
     if not await context.has_position(last_surviving):
-        raise LogTruncated("the log has another entry at the last surviving index")
+        raise LogTruncated("the log has a different entry at the last surviving index")
     keys: dict[bytes, None] = {}
     while entries := await history.read_after(index, _READ_BYTES_MAX):
         keys.update((key, None) for key, _ in merge_shared_operations(entry.command or b"" for entry in entries))

@@ -143,5 +143,5 @@ class LogReceiver:
             _log.error("replication stopped", reason=DIVERGED)
             await self._store.write(replace(state, phase=Phase.DIVERGED, needs_snapshot=True))
         else:
-            _log.warning("full copy needed", reason="the primary's log does not continue this site's position")
+            _log.warning("full copy needed", reason="the primary's log cannot be streamed from this site's position")
             await self._store.write(replace(state, phase=Phase.COPYING))

@@ -50,7 +50,7 @@ def require_replication_format(context: SiteContext) -> None:
 async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> None:
     """Make this cluster a primary. On a primary, only change how much of its log it retains."""
     state = context.store.read_latest()
-    require_phase(state, {Phase.DISABLED, Phase.RUNNING}, "a secondary becomes the primary by secondary/promote")
+    require_phase(state, {Phase.DISABLED, Phase.RUNNING}, "use secondary/promote to make a secondary the primary")
     if state.phase is Phase.RUNNING and keep_log_bytes is None:
         raise BadRequest("replication is already enabled on this cluster")
     require_replication_format(context)

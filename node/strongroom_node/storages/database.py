@@ -95,7 +95,8 @@ def create_private_directory(directory: Path) -> None:
     status = directory.lstat()
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o022:
         raise ConfigInvalid(
-            f"{directory} is not this user's alone; set `path` to a private directory in the storage stanza"
+            f"{directory} must be a directory that is owned by this user and not writable by others;"
+            " set `path` to a private directory in the storage stanza"
         )
 
 

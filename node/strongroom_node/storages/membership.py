@@ -122,7 +122,7 @@ def require_own_data(directory: Path, node_id: str) -> None:
     except (OSError, ValueError, ClusterError) as error:
         raise ConfigInvalid(f"{directory}: {error}") from error
     raise ConfigInvalid(
-        f'{directory} has the data of the node "{voter}", and the configuration names this one "{node_id}":'
+        f'{directory} contains the data of node "{voter}", but the configured node ID is "{node_id}":'
         f' set node_id = "{voter}", or choose an empty directory to have "{node_id}" join as a new node'
     )
 

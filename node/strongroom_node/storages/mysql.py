@@ -25,5 +25,5 @@ def _build_dialect(settings: Mapping[str, Any]) -> MySQLDialect:
 
 
 STORAGE = StorageType(
-    "One MySQL or MariaDB for several nodes, each with a copy.", open_database_storage, _build_dialect
+    "A shared MySQL or MariaDB database, with a local copy on each node.", open_database_storage, _build_dialect
 )

@@ -17,4 +17,6 @@ def _build_dialect(settings: Mapping[str, Any]) -> PostgresqlDialect:
     )
 
 
-STORAGE = StorageType("One PostgreSQL for several nodes, each with a copy.", open_database_storage, _build_dialect)
+STORAGE = StorageType(
+    "A shared PostgreSQL database, with a local copy on each node.", open_database_storage, _build_dialect
+)

@@ -39,7 +39,7 @@ class StorageTransfer:
 
 def _require_directory(config: ServerConfig) -> Path:
     if config.storage is None or not config.storage.path:
-        raise ConfigInvalid("a storage has no path")
+        raise ConfigInvalid("the storage stanza requires a path")
     return Path(config.storage.path)
 
 
@@ -92,7 +92,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
     """Apply the remaining log entries. Raises TransferRejected if this node cannot tell whether they were committed."""
     if set(store.log.members.voters) != {store.settings.node_id}:
         raise TransferRejected(
-            f"this node has entries up to {store.log.last_index} and cannot know which of them after"
+            f"this node has entries up to index {store.log.last_index} and cannot determine which of those after"
             f" {store.applied_index} were acknowledged: use the directory of the last active node, or remove the"
             " other nodes first (operator raft remove-peer)"
         )
@@ -100,7 +100,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
     if not store.log.is_active:
         await store.log.wait_for_change(SOLE_VOTER_TIMEOUT_SECONDS)
     if not store.log.is_active:
-        raise TransferRejected("this node does not become active by itself: start it once, and stop it again")
+        raise TransferRejected("this node did not become active: start it once, then stop it and retry")
 
 
 async def _import_into_raft(config: ServerConfig, state: ExportedState) -> None:

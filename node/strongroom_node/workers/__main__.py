@@ -27,9 +27,7 @@ def main(channel_descriptor: int, requests_descriptor: int, memory_descriptor: i
 
     if version != PRODUCT_VERSION:
         # The package was upgraded while the node runs, so the shared memory layout may differ.
-        sys.exit(
-            f"this worker is of version {PRODUCT_VERSION}, its node is not: restart the node to have workers again"
-        )
+        sys.exit(f"worker version {PRODUCT_VERSION} differs from the node's version: restart the node to start workers")
     process_memory.disable_core_dumps()
     hardening.exit_with_parent()
 

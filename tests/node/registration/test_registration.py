@@ -152,7 +152,7 @@ async def test_kubernetes_selects_the_active_pod_by_labels(pods, tmp_path):
     await registration.withdraw()
     assert (pods.labels["vault-active"], pods.labels["vault-sealed"]) == ("false", "true")
     pods.allowed = False
-    with pytest.raises(PublishFailed, match="may not patch its pod"):
+    with pytest.raises(PublishFailed, match="not allowed to patch this pod"):
         await registration.publish(ACTIVE)
 
 

@@ -158,7 +158,7 @@ async def test_secondary_does_not_follow_a_replaced_primary_without_force(pair):
     await pair.partition()
     await pair.west.dr("secondary/promote", force=True)
     await pair.west.dr("primary/demote")
-    with pytest.raises(BadRequest, match="a later one replaced"):
+    with pytest.raises(BadRequest, match="has been superseded"):
         await pair.follow("update-primary", pair.west, token)
 
 

@@ -106,7 +106,7 @@ async def test_replacing_a_replication_link_invalidates_its_old_keys_without_a_f
     await pair.link()
     [old] = west.core.replication.store.state.links.values()
     await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
-    with pytest.raises(LinkRejected, match="does not know the link"):
+    with pytest.raises(LinkRejected, match="unknown replication link"):
         await west.core.replication.client.call(old, Announce(), Acknowledgment)
     await east.request("update", "kv/data/a", data={"a": "b"})
     await pair.converge(east, west)
@@ -135,7 +135,7 @@ async def test_the_runbook_for_a_compromised_node_invalidates_the_keys_of_either
     [warning] = await west.rekey()
     assert "revoke-secondary" in warning
     await east.request("update", "kv/data/a", data={"a": "b"})
-    with pytest.raises(LinkRejected, match="does not know the link"):
+    with pytest.raises(LinkRejected, match="unknown replication link"):
         await west.core.replication.client.call(old_links[west], CopyRequest(b"id"), CopyPart)
     with pytest.raises(LinkRejected, match="already been used"):
         await east.core.replication.client.call(old_links[east], Activate(b""), Acknowledgment)
@@ -144,7 +144,7 @@ async def test_the_runbook_for_a_compromised_node_invalidates_the_keys_of_either
     await pair.follow("update-primary", west, await pair.issue_token(east))
     for site, link in old_links.items():
         assert read_frame_term(site.read_records(is_shared=False)[SITE_STATE_KEY], 1) == old_term + 2
-        with pytest.raises(LinkRejected, match="does not know the link"):
+        with pytest.raises(LinkRejected, match="unknown replication link"):
             await site.core.replication.client.call(link, Announce(), Acknowledgment)
     await west.request("update", "sys/storage/raft/authority")
     await pair.converge(east, west)

@@ -40,7 +40,7 @@ async def test_data_directory_is_not_opened_with_another_node_id(tmp_path):
         await store.log.wait_for_change(20)
     await store.close()
 
-    reason = r"has the data of the node \"one\", and the configuration names this one \"two\": set node_id = \"one\""
+    reason = r"contains the data of node \"one\", but the configured node ID is \"two\": set node_id = \"one\""
     with pytest.raises(ConfigInvalid, match=reason):
         open_node_store(tmp_path, "two")
     await open_node_store(tmp_path, "one").close()

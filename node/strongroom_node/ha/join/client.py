@@ -160,7 +160,7 @@ async def _send_request(target: JoinTarget, address: str, path: str, body: dict[
             content = await _read_body(reply)
             status = reply.status
     except TimeoutError as error:
-        raise JoinUnavailable("no response in time") from error
+        raise JoinUnavailable("the request timed out") from error
     except (aiohttp.ClientError, OSError) as error:
         raise JoinUnavailable(_describe_connection_error(error)) from error
     return status, content
@@ -209,7 +209,7 @@ def _parse_invitation(target: JoinTarget, address: str, body: dict[str, Any]) ->
         and isinstance(threshold, int)
         and 0 <= threshold <= shares <= _SHARES_MAX
     ):
-        raise JoinUnavailable("the response does not describe the seal")
+        raise JoinUnavailable("the response has no valid seal_config")
     return JoinInvitation(target, address, kind, SharePlan(shares, threshold), _decode_field(body, "join_key"))
 
 

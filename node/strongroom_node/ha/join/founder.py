@@ -84,14 +84,15 @@ class FounderElection:
                 " own address, including this one, or remove retry_join if this is the only node"
             )
         if len({report.incarnation for report in reports.values()}) < len(reports):
-            return "two retry_join addresses lead to the same node: list each node once, by its own address"
+            return "two retry_join addresses resolve to the same node: list each node once, by its own address"
         if len(set(self._peers)) < len(self._peers):
             return "two nodes have the same node_id"
         for address, report in reports.items():
             if report.incarnation != self._identity.incarnation and report.peers != self._peers:
                 return (
-                    f"{address} has reached the nodes [{', '.join(report.peers)}] and this node"
-                    f" [{', '.join(self._peers)}]: every node must list all others in retry_join, and reach them"
+                    f"{address} sees the nodes [{', '.join(report.peers)}], but this node sees"
+                    f" [{', '.join(self._peers)}]: every node must list all others in retry_join and be able to"
+                    " reach them"
                 )
         return ""
 

@@ -39,7 +39,7 @@ class JoinTarget:
         else:
             _require_url(self.api_address)
         if bool(self.client_certificate) != bool(len(self.client_key)):
-            raise BadRequest("leader_client_cert and leader_client_key belong together")
+            raise BadRequest("leader_client_cert and leader_client_key must be set together")
         self.create_tls_context()
         return self
 
@@ -74,9 +74,9 @@ def parse_discovery(text: str) -> tuple[str, int]:
     pairs = dict(part.partition("=")[::2] for part in text.split())
     provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), parse_port(pairs.pop("port", "0"))
     if provider != "dns":
-        raise BadRequest(f'auto_join provider "{provider[:40]}" is not available in this version; there is dns')
+        raise BadRequest(f'auto_join provider "{provider[:40]}" is not supported; the only supported provider is dns')
     if not name or pairs or port is None:
-        raise BadRequest("auto_join for dns is: provider=dns name=NAME [port=PORT]")
+        raise BadRequest("auto_join must have the form provider=dns name=NAME [port=PORT]")
     return name, port
 
 

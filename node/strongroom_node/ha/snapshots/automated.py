@@ -60,15 +60,15 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
     def find_error(self) -> str:
         """Return the validation error, or an empty string if the schedule is valid."""
         if self.storage_type != "local":
-            return f'storage_type "{self.storage_type[:40]}" is not available in this version; there is "local"'
+            return f'storage_type "{self.storage_type[:40]}" is not supported; the only supported type is "local"'
         if self.interval < INTERVAL_SECONDS_MIN:
-            return f"interval is required, and at least {INTERVAL_SECONDS_MIN} seconds"
+            return f"interval is required and must be at least {INTERVAL_SECONDS_MIN} seconds"
         if not 1 <= self.retain <= RETAINED_MAX:
             return f"retain must be between 1 and {RETAINED_MAX}"
         if self.local_max_space <= 0:
             return "local_max_space is required: the maximum total size of the snapshots in bytes"
         if not _FILE_PREFIX.fullmatch(self.file_prefix) or len(self.file_prefix) > _PREFIX_CHARACTERS_MAX:
-            return "file_prefix must consist of letters, digits, dots, dashes and underscores, without a dot first"
+            return "file_prefix must consist of letters, digits, dots, dashes and underscores, and not start with a dot"
         return ""
 
 
@@ -187,11 +187,13 @@ class AutoSnapshots:
     async def configure(self, name: str, changes: dict[str, Any]) -> None:
         """Create a schedule or update the given fields. Raises BadRequest."""
         if not _NAME.fullmatch(name):
-            raise BadRequest("a name is 1 to 128 letters, digits, dots, dashes and underscores, without a dot first")
+            raise BadRequest(
+                "name must consist of 1 to 128 letters, digits, dots, dashes and underscores, and not start with a dot"
+            )
         with self._schedules.transaction() as tx:
             stored_schedule = tx.get_checked(name, _decode_schedule)
             if stored_schedule is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
-                raise BadRequest(f"there are {SCHEDULES_MAX} schedules already")
+                raise BadRequest(f"the limit of {SCHEDULES_MAX} snapshot schedules has been reached")
             schedule = replace(stored_schedule or SnapshotSchedule(), **changes)
             if validation_error := schedule.find_error():
                 raise BadRequest(validation_error)

@@ -56,7 +56,7 @@ class AllowedDirectories:
         """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
         prefix_path = PurePosixPath(prefix)
         if not prefix or "\x00" in prefix or ".." in prefix_path.parts or not prefix.isprintable():
-            raise DirectoryNotAllowed("path_prefix must be a path without .. in it")
+            raise DirectoryNotAllowed("path_prefix must be a valid path without .. components")
         if len(prefix_path.parts) > _PARTS_MAX or any(
             len(part.encode()) > _PART_BYTES_MAX for part in prefix_path.parts
         ):
@@ -68,8 +68,8 @@ class AllowedDirectories:
             if prefix_path.is_relative_to(full_path):
                 return ConfinedPath(root, (*subdirectories, *prefix_path.relative_to(full_path).parts))
         raise DirectoryNotAllowed(
-            f"snapshots may be written below {self._storage / SUBDIRECTORY} and the directories of snapshot_dirs in the"
-            f" configuration only, not to {prefix[:200]}"
+            f"snapshots can be written only under {self._storage / SUBDIRECTORY} or a directory listed in"
+            f" snapshot_dirs in the server configuration, not to {prefix[:200]}"
         )
 
 
@@ -88,7 +88,7 @@ class SnapshotDirectory:
             return open_subdirectory(location.root, location.parts)
         except OSError as error:
             raise DirectoryNotAllowed(
-                f"{error.filename} cannot be used: {error.strerror}; links are not followed"
+                f"{error.filename} cannot be used: {error.strerror}; symbolic links are not followed"
             ) from error
 
     def __enter__(self) -> Self:

@@ -126,7 +126,7 @@ class SnapshotRestorer:
         """
         self.require_active()
         if self._is_busy:
-            raise Unavailable("another snapshot is being restored; nothing was done")
+            raise Unavailable("another snapshot is being restored; nothing was changed")
         self._is_busy = True
         file = self._target.directory / UPLOAD
         try:
@@ -198,7 +198,7 @@ class SnapshotRestorer:
         address = "" if log.leader in {None, own_id} else self._active_address()
         if address:
             raise RedirectToActive(address)
-        raise Unavailable("no node is active that could restore a snapshot; nothing was done")
+        raise Unavailable("no node is active to restore the snapshot; nothing was changed")
 
     def _on_restore_done(self, task: asyncio.Future[None]) -> None:
         """Mark the task's exception as retrieved: the caller has either received it or been cancelled."""
@@ -213,7 +213,7 @@ class SnapshotRestorer:
         _remove_file(file)
         limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - SPARE_BYTES)
         if (upload.length or 0) > limit:
-            raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that this node accepts")
+            raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         size = checked_size = 0
         try:
@@ -224,10 +224,10 @@ class SnapshotRestorer:
                     checked_size = size
                     limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
-                    raise RequestTooLarge(f"the snapshot is larger than the {max(limit, 0)} bytes that are allowed")
+                    raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
                 await self._worker.run(_write_all, descriptor, data)
         except OSError as error:
-            raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was done") from error
+            raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was changed") from error
         finally:
             os.close(descriptor)
         _log.info("snapshot received", bytes=size)
@@ -256,8 +256,8 @@ class SnapshotRestorer:
             raise Unavailable(f"it is unknown whether the snapshot was restored: {error}") from error
         except ArchiveKeysMismatch as error:
             raise BadRequest(
-                "the snapshot was created with different unseal keys; with snapshot-force (operator raft"
-                " snapshot restore -force) it is restored anyway, and every node stays sealed until it is opened with"
+                "the snapshot was created with different unseal keys; use snapshot-force (operator raft"
+                " snapshot restore -force) to restore it anyway. Every node then stays sealed until it is unsealed with"
                 " those keys"
             ) from error
         except ArchiveInvalid as error:

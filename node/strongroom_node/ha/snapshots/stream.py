@@ -51,7 +51,7 @@ class SnapshotStreamer:
     def require_capacity(self) -> None:
         """Raise Unavailable if too many snapshots are in progress."""
         if len(self._open) >= SAVES_MAX:
-            raise Unavailable(f"{SAVES_MAX} snapshots are being saved already; try again later")
+            raise Unavailable(f"{SAVES_MAX} snapshots are already being saved; try again later")
 
     def stop(self) -> None:
         """Abort the snapshots in progress, because the node is being sealed."""

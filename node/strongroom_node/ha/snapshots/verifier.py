@@ -212,7 +212,7 @@ async def _send_upload(upload: Upload, sender: socket.socket) -> None:
     async for data in upload:
         size += len(data)
         if size > UPLOAD_BYTES_MAX:
-            raise RequestTooLarge(f"the snapshot is larger than the {UPLOAD_BYTES_MAX} bytes that are allowed")
+            raise RequestTooLarge(f"the snapshot exceeds the size limit of {UPLOAD_BYTES_MAX} bytes")
         with suppress(ConnectionError):
             await loop.sock_sendall(sender, data)
     with suppress(OSError):

@@ -12,7 +12,7 @@ from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
 
-RESTORING = "status 503 a snapshot is being restored; try again when that is done"
+RESTORING = "status 503 a snapshot is being restored; retry when the restore has completed"
 STALE_CHALLENGE = "status 400 the challenge has expired or was not issued by this node: request a new one"
 
 

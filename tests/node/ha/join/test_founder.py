@@ -45,7 +45,7 @@ def test_node_without_retry_join_is_founder():
         (build_report("c", state=CLAIMED), "node c is initializing"),
         (build_report("c", peers=("c",)), "every node must list all others"),
         (build_report("c", node_id="b"), "the same node_id"),
-        (build_report("b"), "lead to the same node"),
+        (build_report("b"), "resolve to the same node"),
     ],
 )
 def test_founder_claim_is_withdrawn_unless_every_node_is_known_to_be_uninitialized(report, reason):
