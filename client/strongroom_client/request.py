@@ -67,7 +67,7 @@ def encode_json(value: Any) -> bytes:
 
 def _build_encoding_error(value: Any) -> ContentInvalid:
     return ContentInvalid(
-        f'The value of "{find_unencodable_key(value)}" is not valid UTF-8, so the request was not sent. '
+        f'The value of "{find_unencodable_key(value)}" is not UTF-8, so the request was not sent. '
         "Encode binary data as base64.",
     )
 

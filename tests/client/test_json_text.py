@@ -40,7 +40,7 @@ def test_numbers_keep_their_original_text() -> None:
 def test_text_that_utf8_cannot_encode_is_rejected(body: dict[str, object], name: str) -> None:
     with pytest.raises(ContentInvalid) as refused:
         encode_json(body)
-    assert str(refused.value).startswith(f'The value of "{name}" is not valid UTF-8, so the request was not sent')
+    assert str(refused.value).startswith(f'The value of "{name}" is not UTF-8, so the request was not sent')
 
 
 def test_query_value_that_utf8_cannot_encode_is_rejected() -> None:

@@ -108,7 +108,7 @@ async def test_one_redirect_is_followed_with_the_token_but_without_basic_auth(sc
         active.script("a", respond(), respond(307, Location=f"{active.address}/v1/a"))
         async with Client(scripted.address.replace("//", "//ann:pw@"), namespace="team") as client:
             await client.request("PUT", "a", {"x": 1}, token="t")
-            with pytest.raises(RequestRejected, match="the redirect to .* was not followed"):
+            with pytest.raises(RequestRejected, match=r"the redirect to .* was not followed"):
                 await client.request("PUT", "a")
     assert scripted.requests[0].get_header("Authorization") == "Basic YW5uOnB3"
     headers = [active.requests[0].get_header(name) for name in ("X-Vault-Token", "X-Vault-Namespace", "Authorization")]
