@@ -24,7 +24,7 @@ class RequestDispatcher:
     """The entry point for requests from clients and from other nodes.
 
     `run` handles a request on this node. `gateway` selects the node that handles a request, and is None for a
-    standalone node. `translate_fenced` returns the error for a write that the site's fence rejected.
+    standalone node. `translate_fenced` returns the error for a write to a record that this site may not write.
     `list_other_requests` returns the in-flight requests of this node's other processes.
     """
 
@@ -55,7 +55,7 @@ class RequestDispatcher:
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected, without any effect, if this node is not active."""
         if self.gateway is None:
-            raise ForwardRejected("this node has no cluster")
+            raise ForwardRejected("clustering is not configured on this node")
         return await self._track_request(request, self.gateway.handle_forwarded)
 
     def list_in_flight(self) -> dict[str, Any]:

@@ -1,6 +1,6 @@
-"""The hold after `operator takeover`: until it is activated, a cluster changes nothing in external systems.
+"""The hold after `operator takeover`: the cluster does not modify external systems until an operator activates it.
 
-The records are shared between sites and part of every snapshot, so every copy of the converted state is on hold too.
+The hold is replicated to secondary sites and included in snapshots, so every copy of the converted data is on hold too.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ _PREFIX: Final = "core/takeover/"
 _STATE_KEY: Final = "state"
 _REPORT_PREFIX: Final = "report/"
 _REPORT_CHUNK_BYTES: Final = VALUE_BYTES_MAX // 2
-"""A report has an entry for each omission, so it may not fit into one record."""
+"""The report lists every source record that was not converted, so it can exceed the size limit of one value."""
 
 _READS: Final = frozenset({Operation.READ, Operation.HEAD})
 
@@ -30,7 +30,7 @@ _log = structlog.get_logger("core")
 
 
 class TakeoverState(msgspec.Struct, frozen=True):
-    """When the source was converted, and when the cluster was activated (0 while on hold), in Unix seconds."""
+    """The times of the backup's conversion and of the cluster's activation (0 while on hold), in Unix seconds."""
 
     converted_at: float
     activated_at: float = 0.0
@@ -53,21 +53,21 @@ class TakeoverHold:
         self._view = barrier.view(_PREFIX)
 
     def get_state(self) -> TakeoverState | None:
-        """Return the state, or None if no takeover created this cluster. Raises BarrierSealed."""
+        """Return the state, or None if this cluster was not created by a takeover. Raises BarrierSealed."""
         return self._view.get_checked(_STATE_KEY, _decode_state)
 
     def is_held(self) -> bool:
-        """Return whether the cluster waits for its activation. Raises BarrierSealed."""
+        """Return whether the cluster is on hold, awaiting activation. Raises BarrierSealed."""
         state = self.get_state()
         return state is not None and not state.activated_at
 
     def require_no_hold(self) -> None:
-        """Raise ClusterOnHold while the cluster waits for its activation."""
+        """Raise ClusterOnHold if the cluster has not been activated yet."""
         if self.is_held():
             raise ClusterOnHold
 
     def read_report(self) -> dict[str, Any]:
-        """Return the report that the command printed."""
+        """Return the conversion report that `operator takeover` printed."""
         chunks = (self._view.get(_REPORT_PREFIX + name) or b"" for name in self._view.list_page(_REPORT_PREFIX))
         return msgspec.json.decode(b"".join(chunks), type=dict[str, Any])
 
@@ -81,19 +81,19 @@ class TakeoverHold:
         await self._store_state(TakeoverState(now))
 
     async def activate(self, now: float) -> None:
-        """End the hold permanently. A repeated call changes nothing. Raises BadRequest without a takeover."""
+        """Release the hold permanently. Idempotent. Raises BadRequest if the cluster was not created by a takeover."""
         state = self.get_state()
         if state is None:
-            raise BadRequest("there is nothing to activate: this cluster was not created by `operator takeover`")
+            raise BadRequest("cannot activate: this cluster was not created by `operator takeover`")
         if not state.activated_at:
             await self._store_state(TakeoverState(state.converted_at, now))
 
     async def warn_until_activated(self) -> None:
-        """Log the hold periodically, and return after the activation."""
+        """Log a warning periodically until the cluster is activated."""
         while self.is_held():
             _log.warning(
                 "cluster is on hold after a takeover: no external credential is created, revoked or rotated",
-                advice="stop the old cluster for good, then write to sys/takeover/activate",
+                advice="shut down the old cluster permanently, then write to sys/takeover/activate",
             )
             await asyncio.sleep(WARNING_INTERVAL_SECONDS)
 

@@ -110,7 +110,7 @@ class LeasedSecrets:
         route = self._router.get_route(mount)
         task = next((task for task in route.type.tasks if task.name == kind), None)
         if task is None:
-            raise Internal(f'the engine at "{mount.path}" does not know tasks of type "{kind}"')
+            raise Internal(f'the engine at "{mount.path}" has no handler for tasks of type "{kind}"')
         return await task.run(route.engine, name)
 
     def describe_account(self, lease: Lease) -> str:
@@ -130,7 +130,7 @@ class LeasedSecrets:
         secret_type = route.get_secret_type(lease.kind)
         if secret_type is None:
             # The secret may still be valid, so it must not be reported as revoked.
-            raise Internal(f'the engine at "{mount.path}" does not know secrets of type "{lease.kind}"')
+            raise Internal(f'the engine at "{mount.path}" has no handler for secrets of type "{lease.kind}"')
         return _SecretHandler(route, secret_type)
 
 

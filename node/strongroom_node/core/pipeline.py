@@ -80,7 +80,7 @@ class Pipeline:
         declaration = None if route is None else self._match(request, route)
         if has_empty_segment and (declaration is None or not declaration.verbatim):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
-            raise BadRequest("a path has no empty segments")
+            raise BadRequest("path must not contain empty segments")
         if request.operation is _HEAD and not _supports_head(request):
             raise UnsupportedOperation(verbs=VERBS)
         try:

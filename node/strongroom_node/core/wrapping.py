@@ -317,7 +317,7 @@ def decode_key(packed: bytes) -> ec.EllipticCurvePrivateKey:
     """Decode the signing key from its stored PKCS #8 form."""
     key = load_der_private_key(packed, None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise TypeError("the wrapping key is of another kind")
+        raise TypeError("the wrapping token signing key is not an ECDSA key")
     return key
 
 

@@ -122,11 +122,11 @@ class ApprovalStep:
         declaration = request.declaration
         if declaration is not None and (declaration.where is Where.OWN or declaration.streams):
             raise PermissionDenied(
-                "permission denied: the request needs approval, but a request for one node or for a stream cannot wait"
+                "permission denied: the request needs approval, which node-local and streaming paths do not support"
             )
         if not self.store.view.is_format_readable(_REQUIRED_FORMAT):
             raise PermissionDenied(
-                f"permission denied: the request needs approval, and that needs storage format {_REQUIRED_FORMAT}, "
+                f"permission denied: the request needs approval; this requires storage format {_REQUIRED_FORMAT}, "
                 "which not all nodes of this cluster support yet"
             )
         if request.inline_entry is not None:  # its token does not outlive the request
@@ -193,7 +193,7 @@ class ApprovalStep:
                 raise BadRequest(INVALID_TOKEN)
             self._require_approved(pending)
             if decision is not None and not self.approvers.is_approved(pending, list_factors(decision, entry)):
-                raise BadRequest("the policies now require other approvals; send the request again")
+                raise BadRequest("the required approvals have changed; send the request again")
             if request.operation is not pending.operation:
                 raise BadRequest(
                     f'"{pending.operation}" was approved, but the target has been created or deleted since; '
@@ -248,7 +248,7 @@ def _is_report_only(request: Request) -> bool:
     """Return whether the caller only wants to learn that approval is needed. Raises BadRequest."""
     value = request.headers.get(APPROVAL_HEADER)
     if value not in (None, "report"):
-        raise BadRequest(f'the only value of the request header {APPROVAL_HEADER} is "report"')
+        raise BadRequest(f'invalid {APPROVAL_HEADER} header: the only supported value is "report"')
     return value is not None
 
 
@@ -268,7 +268,7 @@ def _encode_without_mfa(request: Request) -> bytes:
     except WireInvalid as error:
         raise BadRequest("the request needs approval, but cannot be stored") from error
     if len(encoded_request) > STORED_REQUEST_BYTES_MAX:
-        raise RequestTooLarge(f"a request that needs approval has at most {STORED_REQUEST_BYTES_MAX} bytes")
+        raise RequestTooLarge(f"a request that needs approval must not exceed {STORED_REQUEST_BYTES_MAX} bytes")
     return encoded_request
 
 
@@ -281,4 +281,4 @@ def _parse_reason(request: Request) -> str:
 def require_printable_reason(reason: str) -> None:
     """Raise BadRequest for a long reason, or one whose control characters could disguise a request on a terminal."""
     if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
-        raise BadRequest(f"a reason is one line of at most {REASON_CHARACTERS_MAX} printable characters")
+        raise BadRequest(f"the reason must be a single line of at most {REASON_CHARACTERS_MAX} printable characters")

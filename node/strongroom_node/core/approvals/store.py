@@ -1,4 +1,4 @@
-"""The storage of requests that wait for approval.
+"""The storage of requests pending approval.
 
 A request's records are in the cubbyhole of its wrapping token, whose policy cannot read them. They expire, are revoked
 and count towards a namespace's limits with that token, also when the request's mount is disabled or moved.
@@ -142,10 +142,10 @@ class ApprovalStore:
         obsolete_names = [name for name in candidates if not self._tokens.is_usable(tx, _get_token_key(name))]
         if len(client_names.difference(obsolete_names)) >= PENDING_PER_CLIENT_MAX:
             raise TooManyRequests(
-                f"a requester can have at most {PENDING_PER_CLIENT_MAX} requests that wait for approval; withdraw one"
+                f"a requester can have at most {PENDING_PER_CLIENT_MAX} requests pending approval; withdraw one"
             )
         if len(names) - len(obsolete_names) >= PENDING_MAX:
-            raise TooManyRequests(f"a namespace can have at most {PENDING_MAX} requests that wait for approval")
+            raise TooManyRequests(f"a namespace can have at most {PENDING_MAX} requests pending approval")
         for name in obsolete_names[:_REMOVALS_MAX]:
             tx.delete(_INDEX_PREFIX + name)
 

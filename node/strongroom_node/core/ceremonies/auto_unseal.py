@@ -81,7 +81,7 @@ class AutoUnsealer:
             async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
                 is_done = await self._attempt_unseal()
         except (UnwrapFailed, RequestError) as error:
-            raise UnwrapFailed(f'seal "{self._key_store.seal.kind}" does not open this store: {error}') from error
+            raise UnwrapFailed(f'seal "{self._key_store.seal.kind}" cannot unseal this storage: {error}') from error
         except TimeoutError:
             self._record_failure(SealUnavailable("no response yet"), _RETRY_BACKOFF.initial_seconds)
         except (SealUnavailable, SealRefused) as error:

@@ -36,4 +36,4 @@ def translate_errors(prefix: str = "") -> Iterator[None]:
     except BarrierUninitialized as error:
         raise BadRequest("Vault is not initialized") from error
     except RootKeyInvalid as error:
-        raise Internal("the stored root key does not open the keyring") from error
+        raise Internal("the stored root key cannot decrypt the keyring") from error

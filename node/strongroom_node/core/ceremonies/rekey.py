@@ -105,7 +105,7 @@ class Rekey:
         async def step() -> dict[str, Any]:
             self._require_unsealed()
             if not self.lacks_recovery_keys:
-                raise BadRequest("recovery keys exist already")
+                raise BadRequest("recovery keys already exist")
             progress = RekeyProgress(parameters, random_uuid(), is_guarded=True)
             await self._start_rekey(progress)
             try:
@@ -299,7 +299,9 @@ class Rekey:
         """Put the new key into effect in one commit, after which only the new shares work."""
         key_store = self._key_store
         if key_store.active_seal is not key_store.seal:  # the new keys would be wrapped by the wrong seal
-            raise BadRequest("the active node is configured with another seal than the stored keys are under")
+            raise BadRequest(
+                "cannot rekey: the active node's configured seal is not the seal that wrapped the stored keys"
+            )
         with translate_errors():
             if self._is_recovery:
                 records = await key_store.build_recovery_records(

@@ -237,7 +237,7 @@ class RootKeyStore:
         seal_type = _decode_config(config).get("type") if config is not None else None
         if seal_type != self.seal.kind:
             raise BadRequest(
-                f'the snapshot is sealed with "{str(seal_type)[:64]}", and this node is configured with'
+                f'the snapshot is sealed with "{str(seal_type)[:64]}", but this node is configured with'
                 f' "{self.seal.kind}": configure that seal first'
             )
         if self.seal.stores_keys and wrapped_root is not None:
@@ -255,7 +255,7 @@ class RootKeyStore:
         """
         self.barrier.require_unsealed()
         if seal_type != self.seal.kind:
-            raise UnwrapFailed(f'the snapshot is sealed with "{seal_type}", and this node with "{self.seal.kind}"')
+            raise UnwrapFailed(f'the snapshot is sealed with "{seal_type}", but this node uses "{self.seal.kind}"')
         return (
             await _unwrap_key(wrapped, _ROOT_PURPOSE, self.seal)
             if self.seal.stores_keys
@@ -402,7 +402,7 @@ async def _unwrap_key(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
     with await seal.unwrap(blob) as plaintext:
         payload = plaintext.reveal()
     if not payload.startswith(purpose) or len(payload) != len(purpose) + KEY_BYTES:
-        raise UnwrapFailed("the wrapped key is for another use")
+        raise UnwrapFailed("the key was wrapped for a different purpose")
     return payload[len(purpose) :]
 
 

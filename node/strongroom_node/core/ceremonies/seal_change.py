@@ -31,7 +31,9 @@ _NOTHING_STAGED_MESSAGE: Final = (
     "no new seal is staged on the active node: put its stanza into the configuration file of every node and reload"
     " them (SIGHUP)"
 )
-_NOT_STARTED_MESSAGE: Final = "no seal change is in progress; a configuration reload or a failover cancels one"
+_NOT_STARTED_MESSAGE: Final = (
+    "no seal change is in progress; it may have been canceled by a configuration reload or a failover"
+)
 _SKIPPED_NODES_WARNING: Final = (
     "These nodes were skipped: {nodes}. Give them the new seal's configuration. A Raft node that is stopped or sealed"
     " cannot receive the new keys: empty its storage directory and let it join again."
@@ -113,7 +115,9 @@ class SealChange:
         if seal is None:
             raise BadRequest(_NOTHING_STAGED_MESSAGE)
         if self._key_store.read_share_plan() == NO_PLAN:
-            raise BadRequest("the cluster was initialized without recovery keys, so nothing can authorize this")
+            raise BadRequest(
+                "the cluster was initialized without recovery keys, which are required to authorize a seal change"
+            )
         if unknown_nodes := skip_nodes - self._peers().keys():
             raise BadRequest(f"skip_nodes: {min(unknown_nodes)!r} is not the id of a standby node")
         attempt = _Attempt(seal, skip_nodes)

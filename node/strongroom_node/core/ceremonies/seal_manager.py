@@ -168,7 +168,7 @@ class SealManager:
         if self.describe_self_init is not None and not self.is_initialized:
             raise BadRequest(
                 "this node has an initialize stanza, and will initialize itself or join its cluster; its log and"
-                " sys/seal-status say what it is waiting for"
+                " sys/seal-status show what it is waiting for"
             )
         return await self.key_store.run_exclusive(lambda: self._initialize_cluster(body))
 
@@ -342,7 +342,7 @@ class SealManager:
             self._barrier.unseal(root_key)
         except RootKeyInvalid as error:
             self._migration.reset()
-            raise Internal("the stored root key does not open the keyring") from error
+            raise Internal("the stored root key cannot decrypt the keyring") from error
         try:
             await self._migration.commit()
             await self._on_unsealed()

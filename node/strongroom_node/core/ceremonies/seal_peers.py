@@ -69,7 +69,8 @@ async def handle_peer_request(
         else:
             await catch_up()
             await staged.adopt_if_current()
-            reason = "" if await key_store.is_wrapped_by(key_store.seal) else "its seal does not unwrap the stored keys"
+            can_unwrap = await key_store.is_wrapped_by(key_store.seal)
+            reason = "" if can_unwrap else "the configured seal cannot unwrap the stored keys"
     except (StorageError, RequestError) as error:
         reason = str(error) or type(error).__name__
     return ForwardedResponse({_RESULT_FIELD: "failed" if reason else _RESULT_OK}, reason.encode())
@@ -78,11 +79,11 @@ async def handle_peer_request(
 async def _find_seal_problem(request: ForwardedRequest, key_store: RootKeyStore, staged: StagedSeal) -> str:
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or key_store.seal  # a node that restarted with the new configuration has nothing staged
-    reload_hint = "" if staged.seal else " (no new seal is staged there: change its configuration and reload it)"
+    reload_hint = "" if staged.seal else " (no new seal is staged on that node: change its configuration and reload it)"
     if seal.kind != request.header.get(_SEAL_TYPE_FIELD):
-        return f'its seal is "{seal.kind}"{reload_hint}'
+        return f'the configured seal type is "{seal.kind}"{reload_hint}'
     try:
         await check_probe(seal, request.payload)
     except StorageError as error:
-        return f"its seal does not unwrap what the new seal wrapped: {error}{reload_hint}"
+        return f"the configured seal cannot unwrap a test key wrapped by the new seal: {error}{reload_hint}"
     return ""

@@ -181,7 +181,7 @@ class ExternalCatalog:
         if name in RESERVED_NAMES:
             raise BadRequest(f'the type "{name}" cannot be replaced by a plugin')
         if len(registration.versions) > VERSIONS_MAX:
-            raise BadRequest(f"a plugin has at most {VERSIONS_MAX} versions: deregister those that are not in use")
+            raise BadRequest(f"a plugin can have at most {VERSIONS_MAX} versions: deregister those that are not in use")
         tx.put(key, msgspec.msgpack.encode(registration))
 
     async def register(self, binary: PluginBinary, allowed_namespaces: tuple[str, ...] | None = None) -> None:

@@ -17,7 +17,7 @@ PROTECTED_PATHS = ("sys/", "cubbyhole/", "identity/", "auth/", "audit/")
 """Paths that no operator may mount on, unmount or move."""
 
 _NAMESPACE_CONFLICT_MESSAGE = (
-    "path is already in use by the namespace {}/; a mount cannot be created in or moved to another one"
+    "path is already in use by the namespace {}/; a mount cannot be created in or moved to another namespace"
 )
 
 _STORAGE_PREFIXES = ("mounts/", "auth/")

@@ -183,7 +183,7 @@ async def test_stricter_policy_applies_to_an_approved_request(team):
     pending = await team.defer()
     await team.approve(pending)
     await team.policy("gated", team.build_rule(approvals=3))
-    with pytest.raises(BadRequest, match="now require other approvals"):
+    with pytest.raises(BadRequest, match="the required approvals have changed"):
         await team.unwrap(pending)
 
 
@@ -252,7 +252,7 @@ async def test_invalid_request_is_rejected_instead_of_stored_for_approval(team):
     with pytest.raises(BadRequest):
         await team.send(*WRITE, data=7)
     for reason in ("x" * 1025, "a%1B[2Jb"):
-        with pytest.raises(BadRequest, match="a reason is one line"):
+        with pytest.raises(BadRequest, match="the reason must be a single line"):
             await team.send("alice", headers={"X-Strongroom-Reason": reason})
     assert await team.list_pending("alice") == []
 
@@ -264,7 +264,7 @@ async def test_request_with_the_report_header_neither_runs_nor_waits_for_approva
         response = await team.send(*call, headers=headers, wrap=wrap, **data)
         assert (response.headers, response.wrap_info) == ({"X-Strongroom-Approval": "required"}, None)
         assert json.loads(response.raw.body)["data"] is None
-    with pytest.raises(BadRequest, match="the only value"):
+    with pytest.raises(BadRequest, match="the only supported value"):
         await team.send("alice", headers={"X-Strongroom-Approval": "approved"})
     assert await team.list_pending("alice") == []
     stored = await team.node.request("read", f"{team.prefix}kv/data/prod/db", headers=headers)
@@ -275,7 +275,7 @@ async def test_approval_does_not_replace_sudo_and_cannot_be_used_for_sys_seal(te
     await team.policy("gated", team.build_rule("sys/audit") + team.build_rule("sys/seal").replace("list", "sudo"))
     with pytest.raises(PermissionDenied):
         await team.send("alice", "read", "sys/audit")
-    with pytest.raises(PermissionDenied, match="for one node or for a stream"):
+    with pytest.raises(PermissionDenied, match="node-local and streaming paths"):
         await team.send("alice", "update", "sys/seal")
 
 

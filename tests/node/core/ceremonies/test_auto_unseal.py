@@ -174,7 +174,7 @@ async def test_shutdown_waits_for_an_unseal_in_progress(sealed, monkeypatch):
 
 async def test_wrong_key_or_seal_type_fails_the_start(sealed, unsealed):
     wrong_key = CeremonyHarness(seal=FakeKMS("stranger").seal(), store=sealed.store)
-    with pytest.raises(UnwrapFailed, match='seal "fakekms" does not open this store: '):
+    with pytest.raises(UnwrapFailed, match='seal "fakekms" cannot unseal this storage: '):
         await wrong_key.seal_manager.start()
     await wrong_key.seal_manager.stop()
     other_kind = CeremonyHarness("static", STATIC, sealed.store)
@@ -189,7 +189,7 @@ async def test_root_key_of_another_keyring_fails_the_start(sealed, kms):
     await foreign.request("PUT", "init", {})
     blob = foreign.store.barrier.get_plain(ROOT_KEY_PATH)
     await sealed.store.barrier.put_plain({ROOT_KEY_PATH: blob})
-    with pytest.raises(UnwrapFailed, match="does not open this store: the stored root key does not open the keyring"):
+    with pytest.raises(UnwrapFailed, match="unseal this storage: the stored root key cannot decrypt the keyring"):
         await sealed.seal_manager.start()
     await foreign.seal_manager.stop()
 

@@ -115,7 +115,7 @@ async def test_only_the_new_seal_unseals_after_migration(setup, harness):
     if setup.target == "shamir":
         assert not await setup.unseals(setup.source)  # that would be a reverse migration
     else:
-        with pytest.raises(SealError, match=r"sealed with|does not open"):
+        with pytest.raises(SealError, match=r"sealed with|cannot unseal this storage"):
             await setup.unseals(setup.source)
     barrier = setup.store.barrier
     for path in (RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH):

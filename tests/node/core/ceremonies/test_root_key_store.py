@@ -17,9 +17,9 @@ async def test_unseal_key_of_a_forged_root_key_record_does_not_authenticate(unse
 async def test_wrapped_root_key_and_join_key_are_not_interchangeable(unsealed_static):
     """Their purposes have the same length."""
     key_store = unsealed_static.seal_manager.key_store
-    with pytest.raises(UnwrapFailed, match="another use"):
+    with pytest.raises(UnwrapFailed, match="a different purpose"):
         await key_store.unwrap_join_key(key_store.barrier.get_plain(ROOT_KEY_PATH))
-    with pytest.raises(UnwrapFailed, match="another use"):
+    with pytest.raises(UnwrapFailed, match="a different purpose"):
         await key_store.unwrap_snapshot_key("static", key_store.barrier.get_plain(JOIN_KEY_PATH))
 
 

@@ -201,8 +201,8 @@ async def test_concurrently_replaced_root_key_is_not_overwritten(node):
 @pytest.mark.parametrize(
     ("staged", "reason"),
     [
-        (None, 'standby: its seal is "fakekms" .no new seal is staged there'),
-        (create_seal("static", STATIC | {"current_key": "22" * 32}), "standby: its seal does not unwrap"),
+        (None, 'standby: the configured seal type is "fakekms" .no new seal is staged on that node'),
+        (create_seal("static", STATIC | {"current_key": "22" * 32}), "standby: the configured seal cannot unwrap"),
     ],
 )
 async def test_seal_change_is_rejected_if_a_standby_has_not_staged_the_new_seal(node, standby, staged, reason):
@@ -241,7 +241,7 @@ async def test_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old
     old_kms.failure = None
     nonce = (await standby.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
     await standby.request("PUT", "rekey/update", {"key": node.keys[0], "nonce": nonce})
-    with pytest.raises(BadRequest, match="configured with another seal"):
+    with pytest.raises(BadRequest, match="configured seal is not the seal that wrapped"):
         await standby.request("PUT", "rekey/update", {"key": node.keys[1], "nonce": nonce})
 
 

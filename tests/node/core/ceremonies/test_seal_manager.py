@@ -240,7 +240,7 @@ async def test_previous_static_key_unseals_and_the_current_one_rewraps(unsealed_
     await only_new.seal_manager.seal()
     assert (await only_new.unseal(*unsealed_static.keys[:2]))["sealed"] is False
     store.barrier.seal()
-    with pytest.raises(UnwrapFailed, match="neither current nor previous"):
+    with pytest.raises(UnwrapFailed, match="neither current_key_id nor previous_key_id"):
         await CeremonyHarness("static", STATIC, store).seal_manager.start()
 
 
@@ -249,7 +249,7 @@ async def test_wrapped_root_and_recovery_keys_cannot_be_swapped(unsealed_static)
     root, recovery = barrier.get_plain(ROOT_KEY_PATH), barrier.get_plain(RECOVERY_KEY_PATH)
     await barrier.put_plain({ROOT_KEY_PATH: recovery, RECOVERY_KEY_PATH: root})
     barrier.seal()
-    with pytest.raises(UnwrapFailed, match="for another use"):
+    with pytest.raises(UnwrapFailed, match="for a different purpose"):
         await unsealed_static.seal_manager.start()
     assert unsealed_static.seal_manager.is_sealed
 
