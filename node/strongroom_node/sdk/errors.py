@@ -133,7 +133,7 @@ class ClusterOnHold(Unavailable):
     """The request would change an external system, and the cluster is on hold after a takeover."""
 
     def __init__(self, *messages: str) -> None:
-        reason = "this cluster is on hold after a takeover, and changes no external system"
+        reason = "this cluster is on hold after a takeover, and does not modify external systems"
         super().__init__(*(messages or (f"{reason} until an operator writes to sys/takeover/activate",)))
 
 

@@ -410,7 +410,7 @@ def _describe_type(value: Any) -> str:
     if value is None:
         return "null"
     names = {str: "string", bool: "boolean", int: "number", float: "number", list: "array", dict: "map"}
-    return names.get(type(value), "something else")
+    return names.get(type(value), "an unsupported type")
 
 
 def _decode_json(text: str) -> Any:

@@ -18,5 +18,5 @@ def check_password_policy(system: SystemView, policy: str) -> str:
         if policy:
             system.generate_password(policy)
     except NotFound:
-        return f'password policy "{policy}" does not exist, so no password can be generated until it is written'
+        return f'password policy "{policy}" does not exist, so no password can be generated until it is created'
     return ""

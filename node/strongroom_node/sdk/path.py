@@ -186,9 +186,11 @@ class Path:
     def __post_init__(self) -> None:
         """Precompute the handler table that every request uses. Raises ValueError for an invalid declaration."""
         if self.verbatim and not (self.unauthenticated and _VERBATIM.fullmatch(self.pattern)):
-            raise ValueError(f"{self.pattern} cannot be verbatim")
+            raise ValueError(
+                f"{self.pattern} cannot declare `verbatim`: it must be unauthenticated and end in {{name+}}"
+            )
         if self.writes is not None and self.where is not Where.ANY:
-            raise ValueError(f"{self.pattern} has a fixed node, so it cannot declare `writes`")
+            raise ValueError(f"{self.pattern} must declare `where=Where.ANY` to declare `writes`")
         if self.record is not None and self.read is None:
             raise ValueError(f"{self.pattern} has no read handler, so it cannot declare `record`")
         if self.listing is not None and self.list is None:
@@ -197,7 +199,9 @@ class Path:
             raise ValueError(f"{self.pattern} skips the policy check, so it cannot declare `sudo`")
         has_inner_placeholder = len(self.captures) > (not self.upload and self.pattern.endswith("+}"))
         if (self.upload and not self.streams) or (self.streams and has_inner_placeholder):
-            raise ValueError(f"{self.pattern} must declare `streams` for an upload, and then have no placeholder")
+            raise ValueError(
+                f"{self.pattern} must declare `streams` for an upload, and a streaming path must have no placeholder"
+            )
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))
         if self.setting and not (self.read and self.update):
             raise ValueError(f"{self.pattern} needs read and update handlers to be a setting")

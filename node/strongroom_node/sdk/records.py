@@ -256,7 +256,7 @@ class Records(Generic[T]):
 
     async def _write_within_limit(self, write: Handler, engine: Any, request: Request) -> Response | None:
         if self.find(engine, request) is None and self._view(engine).count(self.prefix) >= self._count_max:
-            raise BadRequest(f"there are {self._count_max} already, which is the limit per mount: use another mount")
+            raise BadRequest(f"the limit of {self._count_max} entries per mount has been reached: use another mount")
         return await write(engine, request)
 
     async def _write(self, decide: Decide[T], engine: Any, request: Request) -> Response | None:

@@ -47,7 +47,7 @@ class Reservation:
             holder = tx.get(key)
             # A forced revocation leaves its reservations behind. `has_lease` does not see a lease that is in flight.
             if holder is not None and (engine.view.get(key) != holder or engine.system.has_lease(holder.decode())):
-                raise BadRequest(f"{name} belongs to another lease; the name template needs (random 10) or (uuid)")
+                raise BadRequest(f"{name} is in use by another lease; add (random 10) or (uuid) to the name template")
             tx.put(key, self.lease_id.encode())
 
     def holds(self, engine: Engine, name: str) -> bool:

@@ -146,7 +146,7 @@ async def test_record_count_is_limited(mount):
     library = await mount(LIBRARY)
     for name in "abc":
         await library.request("update", f"shelves/{name}", {"width": 1})
-    with pytest.raises(BadRequest, match="there are 3 already"):
+    with pytest.raises(BadRequest, match="the limit of 3 entries per mount"):
         await library.request("update", "shelves/d", {"width": 1})
     await library.request("update", "shelves/c", {"width": 2})
     await library.request("delete", "shelves/a")

@@ -186,7 +186,7 @@ class RESTClient:
             except (CloudError, CloudThrottled) as error:
                 if unknown_outcome is None:
                     raise
-                raise SystemUnreachable(f"{unknown_outcome}, and then {error}") from None
+                raise SystemUnreachable(f"{unknown_outcome}; the retry failed: {error}") from None
             await self.clock.sleep(self._add_jitter(delay))
 
     async def list_items(
@@ -219,7 +219,7 @@ class RESTClient:
                 page_url = str(link)
                 if _parse_origin(page_url) != _parse_origin(url):
                     raise UpstreamFailed(
-                        f"{self._provider} links the next page to another host in the call to {operation}"
+                        f"{self._provider} returned a next-page link to a different host in the call to {operation}"
                     )
             else:
                 return items

@@ -94,7 +94,7 @@ def load_public_key(text: str) -> PublicKeyTypes:
     begin_marker = _PUBLIC_KEY_BEGIN.search(text)
     body, end_marker, _ = text[begin_marker.end() :].partition("-----END ") if begin_marker else ("", "", "")
     if not end_marker:
-        raise ValueError("no public key in PEM")
+        raise ValueError("no PEM-encoded public key found")
     der = decode_base64("".join(word for line in body.splitlines() if ":" not in line for word in line.split()))
     check_key_algorithm(der)
     return load_der_public_key(der)
@@ -131,7 +131,7 @@ def trust_certificates(context: ssl.SSLContext, ca_certificates: str) -> None:
             cadata=_normalize_line_endings(ca_certificates.encode("ascii", "replace")).decode()
         )
     except (ssl.SSLError, ValueError):
-        raise ValueError("not a certificate in PEM") from None
+        raise ValueError("not a PEM-encoded certificate") from None
 
 
 def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> None:
@@ -141,7 +141,7 @@ def load_certificate(context: ssl.SSLContext, certificate: str, key: str) -> Non
         with expose_as_file(_normalize_line_endings(f"{certificate}\n{key}\n".encode())) as path:
             context.load_cert_chain(path, password=lambda: "")
     except (OSError, ValueError):
-        raise ValueError("not a valid pair of certificate and private key") from None
+        raise ValueError("not a valid certificate and private key pair") from None
 
 
 def trust_file(context: ssl.SSLContext, file: str | Path) -> None:

@@ -95,7 +95,7 @@ def validate_private_key(key: PrivateKeyTypes) -> None:
             algorithm = ec.ECDSA(hashes.SHA256())
             key.public_key().verify(key.sign(message, algorithm), message, algorithm)
     except (InvalidSignature, InternalError) as error:
-        raise ValueError("the numbers of the key are inconsistent") from error
+        raise ValueError("the private key does not match its public key") from error
 
 
 def check_rsa_numbers(numbers: rsa.RSAPrivateNumbers) -> None:
@@ -114,4 +114,4 @@ def check_rsa_numbers(numbers: rsa.RSAPrivateNumbers) -> None:
         and numbers.iqmp * q % p == 1
     )
     if not is_consistent:
-        raise ValueError("the numbers of the RSA key are inconsistent")
+        raise ValueError("the RSA key parameters are inconsistent")

@@ -32,7 +32,7 @@ def render_png(text: str, pixels: int) -> bytes:
     rows = encode(text)
     size = len(rows) + 2 * QUIET_MODULES
     if not size <= pixels <= PIXELS_MAX:
-        raise QRCapacityExceeded(f"an image of this code has between {size} and {PIXELS_MAX} pixels a side")
+        raise QRCapacityExceeded(f"the size of this QR code must be between {size} and {PIXELS_MAX} pixels")
     scale = pixels // size
     margin = (pixels - len(rows) * scale) // 2
     blank_scanline = bytes(1 + (pixels + 7) // 8)  # each scanline starts with its filter type, 0
@@ -61,7 +61,7 @@ def encode(text: str) -> Rows:
 
     data = text.encode()
     if len(data) > TEXT_BYTES_MAX:
-        raise QRCapacityExceeded(f"a QR code holds {TEXT_BYTES_MAX} bytes here; the text has {len(data)}")
+        raise QRCapacityExceeded(f"the text is too long for a QR code: {len(data)} bytes, limit {TEXT_BYTES_MAX}")
     return list(segno.make_qr(data, error="M", mode="byte", boost_error=False).matrix)
 
 

@@ -25,7 +25,7 @@ def accept_upgrade(headers: Mapping[str, str]) -> dict[str, str]:
     """Return the response headers that accept a request's WebSocket handshake. Raises BadRequest."""
     options = {option.strip() for option in headers.get("Connection", "").lower().split(",")}
     if "upgrade" not in options or headers.get("Upgrade", "").lower() != "websocket":
-        raise BadRequest("this path is a WebSocket: use a WebSocket client, such as the command `events subscribe`")
+        raise BadRequest("this path requires a WebSocket connection: use a client such as `events subscribe`")
     key = headers.get("Sec-WebSocket-Key", "")
     with suppress(ValueError):
         if headers.get("Sec-WebSocket-Version") == _VERSION and len(base64.b64decode(key, validate=True)) == _KEY_BYTES:

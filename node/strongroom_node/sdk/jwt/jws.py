@@ -55,7 +55,7 @@ class SignedToken:
     def __init__(self, text: str) -> None:
         """Parse the token. Raise BadRequest if it is malformed or too long."""
         if len(text) > TOKEN_CHARACTERS_MAX:
-            raise BadRequest(f"error validating token: it has more than {TOKEN_CHARACTERS_MAX} characters")
+            raise BadRequest(f"error validating token: the token exceeds {TOKEN_CHARACTERS_MAX} characters")
         try:
             self._compact_jws = jws.extract_compact(text.encode(), registry=_PARSING_REGISTRY)
             key_id = self._compact_jws.headers().get("kid")

@@ -31,7 +31,7 @@ async def request_json(
     try:
         return msgspec.convert(response.json(), kind)
     except msgspec.ValidationError:
-        raise WebFailed("the provider's response has an unexpected shape") from None
+        raise WebFailed("the provider's response has an unexpected format") from None
 
 
 def _format_error_code(body: bytes) -> str:

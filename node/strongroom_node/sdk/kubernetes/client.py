@@ -61,7 +61,7 @@ def build_base_url(host: str) -> str:
         return web.parse_base_url(host if "://" in host else f"https://{host}")
     except ValueError as error:
         raise BadRequest(
-            "kubernetes_host must be a host, a host with a port, or a URL without user, query and fragment"
+            "kubernetes_host must be a host, host:port, or a URL with no user info, query or fragment"
         ) from error
 
 

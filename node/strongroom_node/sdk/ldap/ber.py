@@ -50,7 +50,7 @@ def find_span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
         return at + 2, at + 2 + length_byte
     length_size = length_byte & 0x7F
     if not 1 <= length_size <= _LENGTH_BYTES_MAX:
-        raise BERInvalid("a length has a form that LDAP does not use")
+        raise BERInvalid("unsupported BER length encoding")
     start = at + 2 + length_size
     if len(data) < start:
         return None

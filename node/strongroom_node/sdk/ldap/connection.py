@@ -205,7 +205,7 @@ class Connection:
         A directory accepts a name without a password as an anonymous bind (RFC 4513, section 5.1.2).
         """
         if not name or not password:
-            raise ValueError("a bind needs a name and a password")
+            raise ValueError("a bind requires a name and a password")
         await self._send_bind(name.encode("utf-8", "replace"), password.encode("utf-8", "surrogatepass"))
 
     async def bind_anonymously(self) -> None:
@@ -351,7 +351,7 @@ async def _guard_response(timeout_seconds: float) -> AsyncIterator[None]:
     except TimeoutError:
         raise DirectoryFailed("the request to the directory timed out") from None
     except (ValueError, IndexError):
-        raise DirectoryFailed("the directory does not speak LDAP") from None
+        raise DirectoryFailed("the directory's response is not a valid LDAP message") from None
 
 
 def _check_result(result: bytes) -> None:

@@ -48,9 +48,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
             return _fill_legacy_filter(template, fields)
         return Evaluator(tree, BUILTINS, Budget(_TEMPLATE_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(fields)
     except (TemplateError, KeyError) as error:
-        raise FilterInvalid(
-            f"the template of a search filter is invalid; it may use {', '.join(values)} only"
-        ) from error
+        raise FilterInvalid(f"invalid search filter template; the available fields are {', '.join(values)}") from error
 
 
 def _fill_legacy_filter(template: str, fields: Mapping[str, str]) -> str:
@@ -90,7 +88,7 @@ def _parse_filter(text: str, offset: int, depth: int) -> tuple[bytes, int]:
     else:
         encoded, offset = _parse_item(text, offset)
     if not text.startswith(")", offset):
-        raise FilterInvalid("a parenthesis of the search filter is not closed")
+        raise FilterInvalid("the search filter has an unclosed parenthesis")
     return encoded, offset + 1
 
 

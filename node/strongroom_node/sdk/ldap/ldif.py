@@ -112,14 +112,17 @@ def _parse_record(lines: list[_Line]) -> ChangeRecord:
         raise LDIFInvalid(body[0].number, "controls are not supported")
     change_type = body.pop(0).folded_value if body and body[0].keyword == "changetype" else "add"
     if misplaced := [line for line in body if line.keyword in {"dn", "changetype"}]:
-        raise LDIFInvalid(misplaced[0].number, 'records need an empty line between them, and "changetype" after "dn"')
+        raise LDIFInvalid(
+            misplaced[0].number,
+            'records must be separated by an empty line, and "changetype" must directly follow "dn"',
+        )
     if change_type not in {"add", "modify", "delete"}:
         raise LDIFInvalid(lines[1].number, "changetype must be add, modify or delete")
     while body and body[-1].name == _SEPARATOR:
         body.pop()
     if bool(body) == (change_type == "delete"):
         raise LDIFInvalid(
-            head.number, f"a record of changetype {change_type} {'takes no' if body else 'needs'} attributes"
+            head.number, f"a record of changetype {change_type} {'must not have' if body else 'must have'} attributes"
         )
     if change_type == "delete":
         return DeleteRecord(dn)

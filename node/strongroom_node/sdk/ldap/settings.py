@@ -66,14 +66,16 @@ FIELDS: Final[dict[str, Field]] = {
     ),
     "anonymous_group_search": Bool("Search for groups with an anonymous bind."),
     "use_token_groups": Bool("Read groups, including nested ones, from Active Directory's tokenGroups."),
-    "use_pre111_group_cn_behavior": Bool("Extract a group's name from its DN only if `CN` is in capitals."),
+    "use_pre111_group_cn_behavior": Bool("Extract a group's name from its DN only if `CN` is in upper case."),
     "dereference_aliases": Text(
         "Follow aliases: never, finding, searching or always.", options=("never", "finding", "searching", "always")
     ),
     "max_page_size": Int("Page size of the group search; 0 or less disables paging."),
     "case_sensitive_names": Bool("Treat the names of local users and groups as case-sensitive."),
-    "deny_null_bind": Bool("Has no effect: an empty password never logs in."),
-    "username_as_alias": Bool("Use the typed username as the alias name, instead of the value of `userattr`."),
+    "deny_null_bind": Bool("Has no effect: empty passwords are always rejected."),
+    "username_as_alias": Bool(
+        "Use the username from the login request as the alias name, instead of the value of `userattr`."
+    ),
 }
 
 

@@ -48,16 +48,16 @@ def _create_typed_function(
     def call(inputs: FunctionInputs, arguments: Sequence[Value]) -> Value:
         if tuple(map(type, arguments)) != argument_types:
             expected = (
-                " and ".join({str: "a text", int: "a number"}[argument_type] for argument_type in argument_types)
-                or "nothing"
+                " and ".join({str: "a string", int: "a number"}[argument_type] for argument_type in argument_types)
+                or "no arguments"
             )
-            raise TemplateInvalid(f"{name} of the username template takes {expected}")
+            raise TemplateInvalid(f"{name} in the username template takes {expected}")
         try:
             value = function(inputs, *arguments) if needs_inputs else function(*arguments)
         except TemplateInvalid:
             raise
         except ValueError:
-            raise TemplateInvalid(f"{name} of the username template does not take this value") from None
+            raise TemplateInvalid(f"invalid argument for {name} in the username template") from None
         return _check_length(value)
 
     return call
@@ -65,7 +65,7 @@ def _create_typed_function(
 
 def _check_length(value: Value) -> Value:
     if isinstance(value, str) and len(value) > VALUE_CHARACTERS_MAX:
-        raise TemplateInvalid("a value of the username template is too long")
+        raise TemplateInvalid("a value in the username template is too long")
     return value
 
 
@@ -111,16 +111,16 @@ def _printf(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
             return "%"
         is_number = verb[2] == "d"
         if not verb[2] or not unused_arguments or (is_number and type(unused_arguments[0]) is not int):
-            raise TemplateInvalid("printf of the username template takes %s, %v, %d and a value for each")
+            raise TemplateInvalid("printf in the username template takes %s, %v and %d, each with a matching argument")
         value = unused_arguments.pop(0)
         text = value if is_number else format_value(value)
         return f"%{verb[1]}{'d' if is_number else 's'}" % text
 
     if not arguments or not isinstance(arguments[0], str):
-        raise TemplateInvalid("printf of the username template needs a format string first")
+        raise TemplateInvalid("printf in the username template requires a format string as its first argument")
     formatted = _VERB.sub(format_verb, arguments[0])
     if unused_arguments:
-        raise TemplateInvalid("printf of the username template has more arguments than format verbs")
+        raise TemplateInvalid("printf in the username template has more arguments than format verbs")
     return str(_check_length(formatted))
 
 
@@ -135,7 +135,7 @@ def _slice(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
             start, end = map(int, (*indexes, *(0, len(raw))[len(indexes) :]))
             if 0 <= start <= end <= len(raw):
                 return raw[start:end].decode(errors="ignore")
-    raise TemplateInvalid("slice of the username template takes a text and up to two indexes within it")
+    raise TemplateInvalid("slice in the username template takes a string and up to two indexes within its bounds")
 
 
 @renamed_parameters(given="inputs")

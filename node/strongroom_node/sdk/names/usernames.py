@@ -44,7 +44,7 @@ class UsernameTemplate:
         for selector, is_dot_rebound in _find_fields(self._tree.templates[""], is_dot_rebound=False):
             if selector.names[0] not in fields:
                 names = ", ".join(f".{field}" for field in sorted(fields)) or "none"
-                raise TemplateInvalid(f"the username template has no field {selector}; it has {names}")
+                raise TemplateInvalid(f"the username template has no field {selector}; available fields: {names}")
             if is_dot_rebound and not selector.base:
                 raise TemplateInvalid(f"inside {{{{ with }}}} of the username template, write ${selector}")
 
@@ -64,7 +64,7 @@ class UsernameTemplate:
 
 def _translate_error(error: TemplateError) -> TemplateInvalid:
     is_unknown_function = error.message.startswith("function ")
-    hint = f"; its functions are {', '.join(sorted(FUNCTION_NAMES))}" if is_unknown_function else ""
+    hint = f"; available functions: {', '.join(sorted(FUNCTION_NAMES))}" if is_unknown_function else ""
     return TemplateInvalid(f"the username template is invalid at {error.line}:{error.column}: {error.message}{hint}")
 
 

@@ -48,7 +48,9 @@ class Schedule:
 def read_schedule(line: str, window_seconds: float, now: float) -> Schedule:
     """Parse and validate an operator's schedule. Raises ScheduleInvalid."""
     if len(line) > LINE_CHARACTERS_MAX or len(line.split()) != 5:
-        raise ScheduleInvalid("a schedule has five fields: minute, hour, day of the month, month, day of the week")
+        raise ScheduleInvalid(
+            "a schedule must have five fields: minute, hour, day of the month, month, day of the week"
+        )
     if window_seconds and window_seconds < WINDOW_SECONDS_MIN:
         raise ScheduleInvalid(f"rotation_window must be {WINDOW_SECONDS_MIN} seconds or more")
     schedule = Schedule(line, window_seconds)
@@ -57,5 +59,5 @@ def read_schedule(line: str, window_seconds: float, now: float) -> Schedule:
     except CronSimError as error:
         raise ScheduleInvalid(f"schedule {line!r}: {str(error).lower()}") from None
     except StopIteration:
-        raise ScheduleInvalid(f"schedule {line!r}: there is no such day") from None
+        raise ScheduleInvalid(f"schedule {line!r}: the expression never matches a date") from None
     return schedule

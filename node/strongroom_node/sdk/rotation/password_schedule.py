@@ -222,7 +222,7 @@ class RotationScheduler(Generic[R]):
         """Build the response with a static role's credentials. Raises Unavailable until it has a password."""
         passwords = record.passwords
         if not passwords.given.password and (passwords.next or not passwords.changed_at):
-            raise Unavailable("the first password of this role is not set yet")
+            raise Unavailable("the initial password of this role has not been set yet")
         task = engine.system.task(self.task, name)
         ttl = max(0.0, task.at - engine.system.now()) if task is not None else 0.0
         data = {"username": passwords.given.username, "password": passwords.given.password, "ttl": int(ttl)}

@@ -72,7 +72,7 @@ def update_root_schedule(before: RootSchedule, request: Request, now: float) -> 
     """Apply the request's `FIELDS` to a schedule. Raises BadRequest."""
     after = select_period_or_schedule(apply_request_fields(before, request), request)
     if request.get("rotation_window", 0) and not after.rotation_schedule:
-        raise BadRequest("rotation_window needs a rotation_schedule")
+        raise BadRequest("rotation_window requires rotation_schedule")
     if 0 < after.rotation_period < PERIOD_SECONDS_MIN:
         raise BadRequest(f"rotation_period must be {PERIOD_SECONDS_MIN} seconds or more")
     RotationTimes(after.rotation_period, after.rotation_schedule, after.rotation_window).validate(now)

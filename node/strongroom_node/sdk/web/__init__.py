@@ -69,7 +69,7 @@ def parse_base_url(url: str) -> str:
     parts = urlsplit(url)
     is_plain = not (parts.username is not None or parts.query or parts.fragment)
     if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or not is_plain:
-        raise ValueError("not an HTTP URL without user, query and fragment")
+        raise ValueError("not a valid HTTP(S) base URL (user info, query and fragment are not allowed)")
     return url.rstrip("/")
 
 

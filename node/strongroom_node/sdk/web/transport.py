@@ -136,10 +136,13 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> We
 
 _CONNECTION_CLOSED_REASON: Final = "the server closed the connection"
 _REASONS_BY_ERROR_TYPE: Final[tuple[tuple[type[Exception], str], ...]] = (
-    (aiohttp.ClientProxyConnectionError, "the proxy of HTTP_PROXY or HTTPS_PROXY cannot be reached"),
+    (aiohttp.ClientProxyConnectionError, "the proxy in HTTP_PROXY or HTTPS_PROXY cannot be reached"),
     (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
     (aiohttp.InvalidURL, "the address is not a URL"),
-    (aiohttp.ClientConnectorCertificateError, "the server's certificate is not trusted, or is not for this address"),
+    (
+        aiohttp.ClientConnectorCertificateError,
+        "the server's certificate is not trusted, or does not match the host name",
+    ),
     (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
     (aiohttp.ClientSSLError, "the TLS handshake with the server failed"),
     (aiohttp.ServerDisconnectedError, _CONNECTION_CLOSED_REASON),

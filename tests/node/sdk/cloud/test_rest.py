@@ -142,7 +142,7 @@ async def test_pagination_follows_page_tokens_and_both_forms_of_next_link(cloud,
 @pytest.mark.parametrize("link", ["https://evil.cloud.test/x", "http://api.cloud.test/x", f"{API}:8443/x", "https://["])
 async def test_a_page_on_another_origin_is_not_requested(cloud, client, link):
     cloud.pages = {"/list": {"value": [], "nextLink": link}}
-    with pytest.raises(UpstreamFailed, match="another host"):
+    with pytest.raises(UpstreamFailed, match="a different host"):
         await client.list_items(f"{API}/list", "value", operation="list")
     assert len(cloud.requests) == 1
 

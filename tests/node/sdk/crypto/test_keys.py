@@ -51,7 +51,7 @@ def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
 
 
 def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
-    with pytest.raises(ValueError, match="not a valid pair") as raised:
+    with pytest.raises(ValueError, match="not a valid certificate and private key pair") as raised:
         load_certificate(
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), SampleCA().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
         )

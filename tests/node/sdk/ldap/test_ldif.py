@@ -64,7 +64,7 @@ def test_all_record_types_are_parsed(text):
         ("dn:: /w==\ncn: a", "line 1: the DN"),
         ("dn: a\ncontrol: 1.2", "line 2: controls"),
         ("dn: a\nchangetype: modrdn\nnewrdn: s3cret", "line 2: changetype must"),
-        ("dn: a\ncn: a\ndn: s3cret\ncn: b", "line 3: records need an empty line"),
+        ("dn: a\ncn: a\ndn: s3cret\ncn: b", "line 3: records must be separated by an empty line"),
         ("dn: a\nchangetype: delete\ncn: s3cret", "line 1: a record of changetype delete takes no"),
         ("dn: a\nchangetype: modify\npw: s3cret", "line 3: expected"),
         ("dn: a\nchangetype: modify\nadd: cn\npw: s3cret", "line 4: expected a value"),

@@ -35,7 +35,9 @@ RETRY_BACKOFF: Final = Backoff(0.25)
 RETRIES_MAX: Final = 5
 """The backoff delays of five retries add up to 7.75 s, during which the client's request is blocked."""
 
-_NO_FEDERATION: Final = "workload identity is a feature of Vault Enterprise; omit access_key to use the node's keys"
+_NO_FEDERATION: Final = (
+    "workload identity is a feature of Vault Enterprise; omit access_key to use the node's credentials"
+)
 ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
     **SCHEDULED_ROTATION_FIELDS,
     "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
@@ -148,7 +150,7 @@ class AWS:
         try:
             document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
         except (msgspec.DecodeError, UnicodeError, RecursionError):
-            raise AWSUnavailable(f"AWS responded to {action} without JSON", status=response.status) from None
+            raise AWSUnavailable(f"AWS returned a non-JSON response to {action}", status=response.status) from None
         if response.status == 200:
             return document
         code = str(document.get("__type", "")).rpartition("#")[2].partition(":")[0]
@@ -165,7 +167,7 @@ async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.El
         if page.findtext("*/{*}IsTruncated") != "true":
             return members
         marker = {"Marker": page.findtext("*/{*}Marker", "")}
-    raise UpstreamFailed(f"AWS returns a list of more than {PAGES_MAX} pages")
+    raise UpstreamFailed(f"AWS returned more than {PAGES_MAX} pages")
 
 
 def parse_temporary_credentials(root: ET.Element) -> AWSKeys:
@@ -184,7 +186,8 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
     keys = None if session is None else await _resolve_credentials(session)
     if keys is None:
         raise UpstreamFailed(
-            "no AWS keys: set access_key and secret_key, or install the extra awskms, which finds those of the node"
+            "no AWS credentials found: set access_key and secret_key, or install the optional dependency group"
+            ' "awskms" to use the default credential chain'
         )
     return keys
 

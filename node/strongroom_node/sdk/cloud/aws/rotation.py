@@ -110,8 +110,8 @@ class AccessKeyRotation(RootRotation[KeyRotation]):
             keys = await self._list_access_keys(user)
             if len(keys) >= KEYS_MAX:
                 raise BadRequest(
-                    f"AWS allows two access keys per user, and {user} has {' and '.join(keys)} already. "
-                    f"{root_key.access_key} is the key of {config_path}: delete the other one"
+                    f"AWS allows two access keys per user, and {user} already has {' and '.join(keys)}. "
+                    f"{root_key.access_key} is configured in {config_path}: delete the other key"
                 )
             await engine.system.require_active()
             response = await engine.call_with_key(root_key, "iam", "CreateAccessKey", UserName=user)

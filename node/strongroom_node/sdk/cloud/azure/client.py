@@ -96,7 +96,7 @@ class AzureCredentials:
         if self.tenant_id and not _TENANT.fullmatch(self.tenant_id):
             raise BadRequest("tenant_id must be a GUID or a domain name")
         if self.client_secret and not (self.tenant_id and self.client_id):
-            raise BadRequest("client_secret needs tenant_id and client_id")
+            raise BadRequest("client_secret requires tenant_id and client_id")
 
 
 def parse_azure_error(response: WebResponse) -> ErrorDetails:
@@ -140,7 +140,7 @@ def require_text(document: Mapping[str, Any], name: str) -> str:
     """Return a string property of a response. Raises UpstreamFailed if it is missing."""
     value = document.get(name)
     if not isinstance(value, str) or not value:
-        raise UpstreamFailed(f"Azure's response lacks {name}")
+        raise UpstreamFailed(f"the response from Azure is missing the field {name}")
     return value
 
 

@@ -30,7 +30,9 @@ VARIABLES: Final = {
     "environment": "AZURE_ENVIRONMENT",
 }
 
-_NO_FEDERATION: Final = "workload identity is a feature of Vault Enterprise; omit client_secret to use the node's own"
+_NO_FEDERATION: Final = (
+    "workload identity is a feature of Vault Enterprise; omit client_secret to use the node's identity"
+)
 CONFIG_FIELDS: Final[Mapping[str, Field]] = {
     "tenant_id": Text("ID of the Entra ID tenant.", max_length=ID_CHARACTERS_MAX, common=True),
     "client_id": Text("Client ID of the application or managed identity.", max_length=ID_CHARACTERS_MAX, common=True),
@@ -102,7 +104,7 @@ def _apply_fields(before: Config, request: Request, now: float) -> Config:
     config = replace(config, client_secret=config.client_secret.strip())  # a file may add a trailing newline
     AzureCredentials(find_environment(config.environment), config.tenant_id)  # validates environment and tenant
     if config.schedule.is_enabled and not config.client_secret:
-        raise BadRequest("scheduled root rotation needs client_secret: the node's own identity cannot be rotated")
+        raise BadRequest("scheduled root rotation requires client_secret: the node's own identity cannot be rotated")
     interval = config.schedule.compute_longest_interval(now)
     if interval >= (config.root_password_ttl or ROOT_PASSWORD_TTL_SECONDS):
         # An expired secret cannot rotate itself, so the mount would be locked out.

@@ -32,7 +32,7 @@ from strongroom_node.sdk.rotation.root import LOST_KEY_SECONDS, RootKey, RootRot
 from strongroom_storage.transaction import Transaction
 
 _UNKNOWN_OLD_SECRET: Final = (
-    "the previous client secret cannot be told apart from the application's other secrets; remove it in Azure"
+    "the previous client secret cannot be identified among the application's secrets; remove it in Azure"
 )
 _log = structlog.get_logger("azure")
 

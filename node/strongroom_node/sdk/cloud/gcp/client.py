@@ -97,7 +97,7 @@ def parse_placeholder(text: str) -> ServiceAccountKey:
 
 def _parse_key_fields(text: str) -> dict[str, Any]:
     if len(text) > KEY_FILE_CHARACTERS_MAX:
-        raise BadRequest(f"invalid credentials: a key file has at most {KEY_FILE_CHARACTERS_MAX} characters")
+        raise BadRequest(f"invalid credentials: the key file must not exceed {KEY_FILE_CHARACTERS_MAX} characters")
     try:
         fields = msgspec.json.decode(text.removeprefix("\ufeff"), type=dict[str, Any])
     except (msgspec.DecodeError, UnicodeError, RecursionError):
@@ -187,7 +187,7 @@ def parse_error(response: WebResponse) -> ErrorDetails:
 def build_api_url(base: str, *segments: str) -> str:
     """Append path segments to an API's URL, escaping each. Raises BadRequest for one that would change the path."""
     if any(segment in {"", ".", ".."} for segment in segments):
-        raise BadRequest("a part of a GCP resource name is empty or consists of dots")
+        raise BadRequest("a segment of a GCP resource name must not be empty, '.' or '..'")
     return "/".join((base, *(quote(segment, safe="@") for segment in segments)))
 
 
@@ -280,7 +280,7 @@ class GCPClient:
             return await self.fetch_access_token(key)
         except CloudError as error:
             cause = f"{error.code or error.status}: {error.reason}"
-            raise SystemRejected(f"GCP rejects the key {key.private_key_id} of {key.client_email}: {cause}") from None
+            raise SystemRejected(f"GCP rejected the key {key.private_key_id} of {key.client_email}: {cause}") from None
 
 
 async def _log_in_as_host() -> AccessToken:

@@ -136,12 +136,18 @@ class GCPMount(Engine):
                 schedule=update_root_schedule(before.schedule, request, self.system.now()),
             )
             if after.schedule.is_enabled and after.credentials is None:
-                raise BadRequest("scheduled root rotation needs credentials: the node's own cannot be rotated")
+                raise BadRequest(
+                    "scheduled root rotation requires credentials: the node's own identity cannot be rotated"
+                )
             self.config_records.put(tx, "", stored, after)
             schedule_root_rotation(self.system, tx, before.schedule, after.schedule)
         await tx.commit()
         await self.system.retry_removals()
-        return build_empty_response(f"{key_error}; calls to GCP fail until they are replaced") if key_error else None
+        return (
+            build_empty_response(f"{key_error}; calls to GCP will fail until the credentials are replaced")
+            if key_error
+            else None
+        )
 
     async def close(self) -> None:
         """Close the pooled connections."""
@@ -170,13 +176,15 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         """Create another key of the configured account."""
         old_key = self._mount.credentials
         if old_key is None:
-            raise BadRequest("configuration does not have credentials: only a key that was set in config is rotated")
+            raise BadRequest("configuration does not have credentials: only a key set in config can be rotated")
         await self.system.require_active()
         iam_url = self._mount.iam_url
         try:
             new_key = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
         except CloudError as error:
-            hint = f" (an account has at most {gcp_iam.KEYS_MAX} keys)" if gcp_iam.is_key_limit(error) else ""
+            hint = (
+                f" (a service account can have at most {gcp_iam.KEYS_MAX} keys)" if gcp_iam.is_key_limit(error) else ""
+            )
             raise BadRequest(f"{error}{hint}") from None
         return GCPKeyChange(
             old_key_id=old_key.private_key_id,

@@ -107,7 +107,7 @@ async def test_a_pod_uses_its_workload_identity(azure, monkeypatch, tmp_path):
     [
         ({"environment": "AzureGermanCloud"}, "environment is one of AzurePublicCloud"),
         ({"tenant_id": "../common"}, "tenant_id must be a GUID"),
-        ({"client_secret": "secret"}, "needs tenant_id and client_id"),
+        ({"client_secret": "secret"}, "requires tenant_id and client_id"),
     ],
 )
 def test_invalid_settings_are_rejected(settings, message):

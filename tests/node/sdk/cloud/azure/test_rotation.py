@@ -105,7 +105,7 @@ async def test_a_rotation_that_is_interrupted_at_any_call_leaves_a_working_mount
 
 async def test_no_password_is_removed_if_the_secret_hint_matches_several(mount):
     mount.passwords.append(Password("twin", 0, 4e9, mount.secret[:3] + "-twin"))
-    assert "cannot be told apart" in (await mount.rotate()).warnings[0]
+    assert "cannot be identified" in (await mount.rotate()).warnings[0]
     await advance(mount.node, 601)
     assert len(mount.passwords) == 4
 
@@ -175,7 +175,7 @@ async def test_failed_rotation_reports_its_cause(mount):
     await mount.write(client_secret="")
     with pytest.raises(BadRequest, match="needs client_id and client_secret"):
         await mount.rotate()
-    with pytest.raises(BadRequest, match="scheduled root rotation needs"):
+    with pytest.raises(BadRequest, match="scheduled root rotation requires"):
         await mount.write(rotation_period="1h")
 
 

@@ -63,7 +63,7 @@ async def test_permission_credential_and_throttling_errors_are_distinguished(gcp
         await read_account(client)
     key.account.keys.clear()
     gcp.tokens.clear()
-    with pytest.raises(SystemRejected, match=f"rejects the key {key.id} of reader@.*invalid_grant"):
+    with pytest.raises(SystemRejected, match=f"rejected the key {key.id} of reader@.*invalid_grant"):
         await read_account(client)
     gcp.throttle_every = 1
     with pytest.raises(SystemUnreachable, match="throttled"):
@@ -116,7 +116,7 @@ def test_invalid_key_file_is_rejected_with_the_cause_and_without_its_content(key
         r"\$.private_key_id": {"private_key_id": 5},
     }
     texts = {cause: json.dumps(json.loads(key.file) | change) for cause, change in changes.items()}
-    for cause, text in (texts | {"JSON key file": "hunter2", "at most": " " * 70_000}).items():
+    for cause, text in (texts | {"JSON key file": "hunter2", "must not exceed": " " * 70_000}).items():
         with pytest.raises(BadRequest, match=cause) as rejected:
             parse_key_file(text)
         assert "hunter2" not in str(rejected.value)

@@ -147,9 +147,11 @@ PLACEHOLDER = {"type": "service_account", "client_email": "a@b.test", "private_k
 async def test_placeholder_credentials_are_stored_until_a_key_replaces_them(node, gcp, account, table, path, fields):
     await node.request("update", f"sys/{table}/new", type="gcp")
     for _ in range(2):
-        assert "calls to GCP fail" in (await node.request("update", path, credentials=json.dumps(fields))).warnings[0]
+        assert (
+            "calls to GCP will fail" in (await node.request("update", path, credentials=json.dumps(fields))).warnings[0]
+        )
     assert await node.request("read", path)
-    with pytest.raises((BadRequest, SystemRejected), match=r"placeholder|resource name is empty"):
+    with pytest.raises((BadRequest, SystemRejected), match=r"placeholder|resource name must not be empty"):
         await node.request("update", f"{path}/rotate-root")
     assert not gcp.requests, "the node's own identity is no fallback"
     assert await node.request("update", path, credentials=gcp.iam.add_key(account).file) is None
