@@ -114,7 +114,7 @@ def verify_lines(
         text = line[len(prefix) : -1]
         record = parse_chain_fields(text) if line.startswith(prefix) and line.endswith(b"\n") else None
         if record is None:
-            faults.append(ChainFault(line_number, "is no audit record"))
+            faults.append(ChainFault(line_number, "not a valid audit record"))
         else:
             count += 1
             if record.chain not in anchored:
@@ -138,7 +138,8 @@ def verify_lines(
         if not latest:
             faults.append(
                 ChainFault(
-                    0, f"the cluster has no anchor for chain {chain}, unless the chain started in the last few seconds"
+                    0,
+                    f"the cluster has no anchor for chain {chain}; this is normal only in its first few seconds",
                 )
             )
         elif chain_range.last.number < latest and not is_archive:
@@ -156,7 +157,7 @@ def _find_faults(
     if not is_hash_valid(line, record):
         yield f"record {number} was changed"
     if anchored_hash is not None and anchored_hash != record.link.hash:
-        yield f"is another record {number} than the cluster knows"
+        yield f"record {number} does not match the hash anchored in the cluster"
     if chain_range is None and number != 1:
         return  # the preceding record is in an earlier file
     previous_link = ChainLink() if chain_range is None else chain_range.last
@@ -165,7 +166,7 @@ def _find_faults(
     elif number > previous_link.number + 1:
         yield _describe_gap(previous_link.number + 1, number - 1)
     elif record.previous != previous_link.hash:
-        yield f"record {number} does not follow the one before"
+        yield f"record {number} does not link to the hash of the previous record"
 
 
 def _describe_gap(first: int, last: int, chain_suffix: str = "") -> str:

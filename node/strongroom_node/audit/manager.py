@@ -157,7 +157,7 @@ class AuditManager:
         if not rules.allows_devices:
             raise BadRequest("the configuration does not allow audit devices to be enabled through the API")
         if options.get("prefix") and not rules.allows_prefix:
-            raise BadRequest("the configuration does not allow audit devices with a prefix: allow_audit_log_prefixing")
+            raise BadRequest("the prefix option requires allow_audit_log_prefixing in the server configuration")
         if device.path in self.declared.by_path:
             raise BadRequest("path already in use")
         parse_entry_format(options)

@@ -32,7 +32,7 @@ def parse_seconds(options: Mapping[str, str], name: str, default: float, seconds
     except DurationInvalid:
         raise BadRequest(f'option "{name}" is not a duration') from None
     if not 0 < value <= seconds_max:
-        raise BadRequest(f'option "{name}" must be above 0 and at most {seconds_max:.0f} seconds')
+        raise BadRequest(f'option "{name}" must be greater than 0 and at most {seconds_max:.0f} seconds')
     return value
 
 

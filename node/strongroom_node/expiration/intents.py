@@ -48,7 +48,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
     owner = require_owner(request)
     mount = request.mount
     if mount is None:
-        raise Internal("a lease needs a mount")
+        raise Internal("cannot create a lease for a request without a mount")
     granted_ttl = compute_ttl(RequestedTTL(ttl=secret.ttl, max_ttl=secret.max_ttl), limits, now, now)
     expire_time, ttl, expiry_limit = granted_ttl.expire_time, granted_ttl.ttl, 0.0
     if owner.type == "batch":

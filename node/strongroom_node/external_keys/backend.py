@@ -68,7 +68,7 @@ class KeyBackend:
             await self._system.run_blocking(verify_signature, signing_input, signature)
         except InvalidSignature:
             await self._require_same_key(values, public_key)
-            reason = "its signature is invalid; the key may be restricted to another hash or padding"
+            reason = "the returned signature is invalid; the key may be restricted to another hash or padding"
             raise UpstreamFailed(self._format_error(reason)) from None
         except (BadRequest, UpstreamFailed):  # a key of another type rejects the algorithm
             await self._require_same_key(values, public_key)
@@ -106,7 +106,7 @@ class KeyBackend:
                 async with asyncio.timeout(QUEUE_TIMEOUT_SECONDS):
                     await self._slots.acquire()
             except TimeoutError:
-                raise Unavailable(self._format_error("it is too slow for the number of requests")) from None
+                raise Unavailable(self._format_error("too many concurrent requests; timed out in the queue")) from None
         try:
             with connection.track_call(operation), translate_client_errors():
                 async with asyncio.timeout(CALL_TIMEOUT_SECONDS):

@@ -24,7 +24,7 @@ async def load_provider(name: str) -> "Provider":
     if name not in BUILTIN:
         raise BadRequest(f"unknown plugin: {name[:64]}; available: {', '.join(BUILTIN)}")
     if name == "pkcs11" and find_spec("pkcs11") is None:
-        raise BadRequest("python-pkcs11 is missing: install Strongroom with its extra pkcs11")
+        raise BadRequest('python-pkcs11 is missing: install the optional dependency group "pkcs11"')
     await load(BUILTIN[name])
     provider: Provider = import_module(BUILTIN[name]).PROVIDER
     return provider

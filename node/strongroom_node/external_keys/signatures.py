@@ -44,14 +44,14 @@ def build_signing_input(public_key: ExternalPublicKey, data: bytes, scheme: Sign
     if not isinstance(public_key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey):
         return SigningInput(public_key, data)
     if scheme.hash is None:
-        raise BadRequest("an external RSA or ECDSA key needs a hash algorithm")
+        raise BadRequest("an external RSA or ECDSA key requires a hash algorithm")
     salt_bytes = scheme.pss_salt_bytes if isinstance(public_key, rsa.RSAPublicKey) else None
     if not scheme.is_prehashed:
         hasher = hashes.Hash(scheme.hash)
         hasher.update(data)
         return SigningInput(public_key, data, hasher.finalize(), scheme.hash, salt_bytes)
     if len(data) != scheme.hash.digest_size:
-        raise BadRequest(f"a {scheme.hash.name} digest has {scheme.hash.digest_size} bytes, not {len(data)}")
+        raise BadRequest(f"a {scheme.hash.name} digest must be {scheme.hash.digest_size} bytes, not {len(data)}")
     return SigningInput(public_key, None, data, scheme.hash, salt_bytes)
 
 

@@ -81,7 +81,10 @@ def test_swapped_and_replayed_records_are_detected(first, second):
 def test_rewritten_tail_is_detected_by_the_anchors(at):
     last = ChainLink(at, LINKS[at]) if at else ChainLink()
     forged, _ = build_log(12 - at, last, "forged")
-    assert any("than the cluster knows" in fault.description for fault in find_faults([*LOG[:at], *forged]))
+    assert any(
+        "does not match the hash anchored in the cluster" in fault.description
+        for fault in find_faults([*LOG[:at], *forged])
+    )
 
 
 def test_log_without_anchors_or_records_fails_verification():
@@ -93,7 +96,7 @@ def test_log_without_anchors_or_records_fails_verification():
     "line", [b"", b"\n", b"{}\n", b"\xff" * 300 + b"\n", LOG[0][:-1], LOG[0].replace(PREFIX, b"q: ")]
 )
 def test_line_that_is_not_a_record_fails_verification(line):
-    assert any("no audit record" in fault.description for fault in find_faults([line, *LOG]))
+    assert any("not a valid audit record" in fault.description for fault in find_faults([line, *LOG]))
 
 
 def test_verification_stops_at_the_fault_limit():
@@ -107,12 +110,14 @@ def test_log_that_lacks_only_the_last_anchored_record_is_truncated():
 def test_replaced_record_between_anchors_is_detected_by_its_successor():
     forged, _ = build_log(1, ChainLink(6, LINKS[6]), "forged")
     faults = find_faults([*LOG[:6], *forged, *LOG[7:]])
-    assert [fault.description for fault in faults] == ["record 8 does not follow the one before"]
+    assert [fault.description for fault in faults] == ["record 8 does not link to the hash of the previous record"]
 
 
 def test_first_record_of_a_chain_must_follow_the_initial_hash():
     lines, links = build_log(2, ChainLink(0, "1" * 64))
-    assert [fault.description for fault in find_faults(lines, links)] == ["record 1 does not follow the one before"]
+    assert [fault.description for fault in find_faults(lines, links)] == [
+        "record 1 does not link to the hash of the previous record"
+    ]
 
 
 def test_records_after_the_last_anchor_are_not_reported_as_verified():

@@ -90,7 +90,7 @@ async def test_changed_stanza_keeps_the_salt_and_takes_effect(node, rules, tmp_p
 async def test_record_format_is_not_changed_while_a_node_is_older(node, rules, monkeypatch):
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     node.core.audit_manager.reload(rules(format_stanza("discard", options="log_raw = true")))
-    with pytest.raises(BadRequest, match="needs storage format 4"):
+    with pytest.raises(BadRequest, match="requires storage format 4"):
         await node.core.audit_manager.declared.apply()
     assert "log_raw" not in get_devices(node)["main/"].options
 

@@ -123,7 +123,7 @@ async def test_key_replaced_under_the_same_name_is_rejected(node, hsm, other_key
 
 async def test_invalid_signature_of_the_right_key_is_not_returned(node, hsm):
     hsm.corrupts_signatures = True
-    with pytest.raises(UpstreamFailed, match="its signature is invalid"):
+    with pytest.raises(UpstreamFailed, match="the returned signature is invalid"):
         await sign(node)
 
 
@@ -168,7 +168,7 @@ async def test_slow_hsm_gets_a_bounded_number_of_calls_and_blocks_no_other_reque
     await sign(node, reference="second:ca")
     assert hsm.calls == 33
     monkeypatch.setattr(backend, "QUEUE_TIMEOUT_SECONDS", 0.01)
-    with pytest.raises(Unavailable, match=r'"external-keys/hsm".*too slow'):
+    with pytest.raises(Unavailable, match=r'"external-keys/hsm".*timed out in the queue'):
         await sign(node)
     gate.set()
     await asyncio.gather(*signings)

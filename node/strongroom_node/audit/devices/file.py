@@ -177,7 +177,7 @@ class FileSink:
                 "file_path must be a regular, non-executable file that this user owns, with no other hard links"
             )
         if stat_result.st_size and not _starts_with_record(os.pread(file, _HEAD_BYTES, 0), self._prefix):
-            raise SinkFailed("file_path is a file that is no audit log")
+            raise SinkFailed("file_path refers to an existing file that is not an audit log")
 
     def _read_last_record_numbers(self, file: int) -> dict[str, int]:
         size = os.fstat(file).st_size

@@ -35,7 +35,7 @@ def parse_options(options: Mapping[str, str]) -> tuple[str, dict[str, str], str,
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise BadRequest("uri is required: http or https, and no password in it")
+        raise BadRequest("uri is required, and must be an http or https URL without a password")
     try:
         create_tls_context(options.get("ca_cert", ""))
     except ValueError as error:

@@ -39,12 +39,12 @@ class AWSKeyClient:
 
     def __init__(self, settings: Settings, context: ProviderContext) -> None:
         if not re.fullmatch(REGION, settings["region"]):
-            raise BadRequest("region is not the name of an AWS region")
+            raise BadRequest("region is not a valid AWS region name")
         if bool(settings["access_key"]) != bool(settings["secret_key"]):
-            raise BadRequest("access_key and secret_key belong together")
+            raise BadRequest("access_key and secret_key must be set together")
         if not settings["access_key"]:
             if settings["session_token"]:
-                raise BadRequest("session_token belongs to an access_key")
+                raise BadRequest("session_token requires access_key")
             context.system.require_host_identity("set access_key and secret_key")
         credentials = [settings[name] for name in ("access_key", "secret_key", "session_token")]
         if not all(text.isascii() and text.isprintable() for text in credentials):  # two are sent in HTTP headers

@@ -38,7 +38,7 @@ class AzureKeyClient:
         if suffix not in suffixes:  # the access token is sent there
             raise BadRequest(f"resource must be {' or '.join(suffixes)}")
         if not _VAULT_NAME.fullmatch(settings["vault_name"]):
-            raise BadRequest("vault_name must be a name of letters, digits and hyphens, not a URL")
+            raise BadRequest("vault_name must be a name consisting of letters, digits and hyphens, not a URL")
         credentials = AzureCredentials(
             environment, settings["tenant_id"], settings["client_id"], settings["client_secret"]
         )
@@ -112,7 +112,7 @@ PROVIDER: Final = Provider(
         "resource": Text("DNS suffix, such as managedhsm.azure.net.", default=""),
         "environment": Text("Name of the Azure cloud.", default=""),
         "tenant_id": Text("Tenant of the application.", default=""),
-        "client_id": Text("The application, or the node's user-assigned identity.", default=""),
+        "client_id": Text("Client ID of the application, or of the node's user-assigned identity.", default=""),
         "client_secret": Text(
             "Secret of the application. Omit it to use the node's identity.", default="", secret=True
         ),

@@ -35,7 +35,7 @@ _NONCE_BYTES: Final = 12
 _TAG_BYTES: Final = 16
 _INPUT_ERRORS: Final = (*MECHANISM_ERRORS, *DECRYPTION_ERRORS, pkcs11.FunctionRejected, pkcs11.KeySizeRange)
 """These include general errors, which a caller can cause. If the HSM has really failed, the next login shows it."""
-_INVALID_CIPHERTEXT: Final = "the ciphertext is not of this key, or was modified"
+_INVALID_CIPHERTEXT: Final = "the ciphertext was not encrypted with this key, or was modified"
 _DIGEST_INFO_PREFIXES: Final = {
     "sha1": "3021300906052b0e03021a05000414",
     "sha224": "302d300d06096086480165030402040500041c",
@@ -50,7 +50,7 @@ class PKCS11KeyClient:
     """Uses RSA, ECDSA, Ed25519 and AES keys of one token."""
 
     def __init__(self, settings: Settings, context: ProviderContext) -> None:
-        context.system.require_host_identity("use another plugin than pkcs11")
+        context.system.require_host_identity("use a plugin other than pkcs11")
         if settings["lib"] not in context.pkcs11_libraries:
             raise BadRequest("unknown library alias: lib must be a name in this server's pkcs11_libraries")
         if not (settings["slot"] or settings["serial"] or settings["token_label"]):
@@ -58,10 +58,10 @@ class PKCS11KeyClient:
         try:
             slot = int(settings["slot"], 0) if settings["slot"] else None
         except ValueError:
-            raise BadRequest("slot must be a decimal number, or a hexadecimal one with 0x") from None
+            raise BadRequest("slot must be a decimal or 0x-prefixed hexadecimal number") from None
         library = context.pkcs11_libraries[settings["lib"]]
         login = TokenLogin(library, slot, settings["token_label"], settings["pin"], settings["serial"])
-        self._sessions = TokenSessions(login, "write the config again with the correct one")
+        self._sessions = TokenSessions(login, "update the config with the correct PIN")
 
     async def check_login(self) -> None:
         """Open a session."""
@@ -207,7 +207,7 @@ PROVIDER: Final = Provider(
         "serial": Text("Serial number of the token.", default=""),
         "token_label": Text("Label of the token.", default=""),
         "pin": Text("User PIN.", required=True, secret=True),
-        "disable_software_encryption": Bool("The HSM always encrypts, which satisfies both values.", default=False),
+        "disable_software_encryption": Bool("Has no effect: encryption always takes place in the HSM.", default=False),
     },
     key_fields={
         "label": Text("Label of the private or secret key.", default=""),

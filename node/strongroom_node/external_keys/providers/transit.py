@@ -43,7 +43,7 @@ class TransitKeyClient:
             raise BadRequest(f"address is {error}") from None
         mount_path = settings["mount_path"].strip("/") or "transit"
         if {".", ".."}.intersection(mount_path.split("/")):
-            raise BadRequest("mount_path is not the path of a mount")
+            raise BadRequest("mount_path is not a valid mount path")
         for name in ("token", "namespace"):
             if not settings[name].isascii() or not settings[name].isprintable():  # both are sent as HTTP headers
                 raise BadRequest(f"{name} must be printable ASCII")
@@ -120,7 +120,7 @@ class TransitKeyClient:
         self, operation: str, key: Settings, body: dict[str, Any] | None = None, *, suffix: str = ""
     ) -> dict[str, Any]:
         if not is_name(key["name"]):
-            raise BadRequest("name is not the name of a transit key")
+            raise BadRequest("name is not a valid transit key name")
         path = f"{self._mount_path}/{operation}/{key['name']}{suffix}"
         try:
             response = await (self._client.get(path) if body is None else self._client.post(path, body))
@@ -152,7 +152,7 @@ def _decode_field(data: dict[str, Any], name: str, prefix: str = "") -> bytes:
 def _build_tls_context(settings: Settings) -> ssl.SSLContext:
     ca, certificate, key = (settings[f"tls_{name}_bytes"] for name in ("ca_cert", "client_cert", "client_key"))
     if bool(certificate) != bool(key):
-        raise BadRequest("tls_client_cert_bytes and tls_client_key_bytes belong together")
+        raise BadRequest("tls_client_cert_bytes and tls_client_key_bytes must be set together")
     verification = Verification.NONE if settings["tls_skip_verify"] else Verification.FULL
     try:
         context = create_client_context(verification, has_own_cas=bool(ca))
@@ -171,9 +171,9 @@ PROVIDER: Final = Provider(
         "token": Text("Token for the server.", required=True, secret=True),
         "namespace": Text("Namespace of the mount.", default=""),
         "mount_path": Text("Path of the transit engine.", default="transit"),
-        "tls_server_name": Text("Name in the server's certificate.", default=""),
-        "tls_skip_verify": Bool("Accept any certificate.", default=False),
-        "tls_ca_cert_bytes": Text("CAs of the server, in PEM.", default=""),
+        "tls_server_name": Text("Server name for SNI and certificate verification.", default=""),
+        "tls_skip_verify": Bool("Skip verification of the server's certificate.", default=False),
+        "tls_ca_cert_bytes": Text("CA certificates that verify the server, in PEM.", default=""),
         "tls_client_cert_bytes": Text("Client certificate, in PEM.", default=""),
         "tls_client_key_bytes": Text("Key of the client certificate, in PEM.", default="", secret=True),
     },
