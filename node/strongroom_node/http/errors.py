@@ -31,9 +31,9 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
     storage.BarrierUninitialized: (503, "Vault is sealed"),
     storage.NotActive: (503, "node is not active"),
     storage.LogFull: (503, "no space left on the cluster's disks for writes; nothing was written"),
-    storage.LogBusy: (503, "too many writes are waiting; nothing was written"),
+    storage.LogBusy: (503, "too many writes are queued; nothing was written"),
     storage.LogFailed: (503, "this node can no longer write; nothing was written"),
-    storage.WriteFenced: (503, "this site is installing a copy of its primary; nothing was written"),
+    storage.WriteFenced: (503, "this site is installing a snapshot from its primary; nothing was written"),
     storage.CommitUnknown: (503, "the result of this write is unknown"),
 }
 

@@ -56,7 +56,7 @@ def resolve_client_address(
         raise WireError(400, "too many hops in x-forwarded-for")
     hop_index = len(hops) - 1 - rule.hop_skips
     if hop_index < 0:
-        raise WireError(400, "x-forwarded-for has fewer hops than are to be skipped")
+        raise WireError(400, "x-forwarded-for has too few hops for x_forwarded_for_hop_skips")
     client_address = _parse_address(hops[hop_index])
     if client_address is None:
         raise WireError(400, "malformed x-forwarded-for header")

@@ -63,7 +63,7 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
             escapes += count(chunk, b"\\", ESCAPES_MAX + 1)
             yield
     if escapes > ESCAPES_MAX:
-        raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escapes")
+        raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escape sequences")
     is_within_limits = (
         containers <= limits.depth
         and (quotes <= 2 * limits.strings or not limits.strings)
@@ -96,13 +96,13 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
         )
         depth = depths[-1]
         if max(depths) > limits.depth:
-            raise JSONLimitExceeded(f"nested more than {limits.depth} deep")
+            raise JSONLimitExceeded(f"nested more than {limits.depth} levels deep")
         if quotes > 2 * limits.strings > 0:
             raise JSONLimitExceeded(f"more than {limits.strings} strings")
         if max(containers, commas) > limits.entries > 0:
             raise JSONLimitExceeded(f"more than {limits.entries} entries")
         if long_numbers > LONG_NUMBERS_MAX:
-            raise JSONLimitExceeded(f"more than {LONG_NUMBERS_MAX} numbers of hundreds of digits")
+            raise JSONLimitExceeded(f"more than {LONG_NUMBERS_MAX} numbers with hundreds of digits")
         yield
 
 
@@ -111,18 +111,18 @@ def check_unauthenticated_limits(body: bytes) -> None:
     count_max = UNAUTHENTICATED_CONTAINERS_MAX + 1
     if count(body, b"[", count_max) + count(body, b"{", count_max) >= count_max:
         raise JSONLimitExceeded(
-            f"more than {UNAUTHENTICATED_CONTAINERS_MAX} objects and lists where no token is needed"
+            f"more than {UNAUTHENTICATED_CONTAINERS_MAX} objects and arrays in an unauthenticated request"
         )
     count_max = UNAUTHENTICATED_DELIMITERS_MAX + 1
     delimiters = count(body, b",", count_max) + count(body, b'"', 2 * count_max) // 2
     if delimiters >= count_max:
-        raise JSONLimitExceeded(f"more than {UNAUTHENTICATED_DELIMITERS_MAX} entries where no token is needed")
+        raise JSONLimitExceeded(f"more than {UNAUTHENTICATED_DELIMITERS_MAX} entries in an unauthenticated request")
     if delimiters > UNAUTHENTICATED_DENSE_DELIMITERS and len(body) > UNAUTHENTICATED_DENSE_BYTES_MAX:
         raise JSONLimitExceeded(
-            f"more than {UNAUTHENTICATED_DENSE_DELIMITERS} entries in a large body where no token is needed"
+            f"more than {UNAUTHENTICATED_DENSE_DELIMITERS} entries in a large unauthenticated request"
         )
     if _count_long_numbers(body):
-        raise JSONLimitExceeded("a number of hundreds of digits where no token is needed")
+        raise JSONLimitExceeded("a number with hundreds of digits in an unauthenticated request")
 
 
 def _count_long_numbers(text: bytes) -> int:

@@ -58,7 +58,7 @@ class PeerRequests:
         core = self._core
         peers, gateway = core.cluster.peers, core.cluster.gateway
         if peers is None or gateway is None:
-            raise ForwardRejected("this node has no cluster")
+            raise ForwardRejected("clustering is not configured on this node")
         if (reply := await self._handle_on_any_node(peers, gateway, forwarded)) is not None:
             return reply
         if not core.is_active:
@@ -140,7 +140,7 @@ class PeerRequests:
         try:
             method, path, fields = msgspec.msgpack.decode(payload, type=tuple[str, str, dict[str, Any] | None])
         except msgspec.DecodeError as error:
-            raise BadRequest("a forwarded ceremony has a wrong shape") from error
+            raise BadRequest("the forwarded ceremony request is malformed") from error
         operation = _OPERATIONS.get(method)
         if operation is None or path not in endpoints.PATHS or path in endpoints.LOCAL_PATHS:
             raise BadRequest("the forwarded ceremony has an unknown type")

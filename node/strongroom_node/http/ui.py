@@ -34,7 +34,7 @@ _DISABLED: Final = EncodedResponse(
     404, encode_error_body(("the web UI is disabled; set `ui = true` in the configuration",))
 )
 _NO_MANUAL: Final = EncodedResponse(
-    404, encode_error_body(("this installation lacks the manual's site; `strongroom deploy-files` writes its pages",))
+    404, encode_error_body(("the HTML manual is not installed; run `strongroom deploy-files` to export its pages",))
 )
 
 

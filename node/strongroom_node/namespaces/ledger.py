@@ -1,7 +1,9 @@
-"""The bookkeeping that ends every transaction with a write below `ns/`: usage, limits, generations and due times.
+"""Per-namespace accounting, run before the commit of every transaction that writes under `ns/`.
 
-It is driven by the written keys, so no component or engine can bypass it, and it needs no open namespace. Below
-`namespaces/`, `ledger/<id>` holds a `LedgerEntry`, and `due/<time>/<id>/<kind>` indexes the entry's two times.
+The ledger updates usage counters, enforces namespace limits, increments cache generations and schedules background
+work. All of this is derived from the written keys, so no component or engine can bypass it, and the namespace need not
+be loaded. `namespaces/ledger/<id>` stores a `LedgerEntry`, and `namespaces/due/<time>/<id>/<kind>` indexes the entry's
+two due times.
 """
 
 import math
@@ -26,20 +28,20 @@ from strongroom_storage.entry import TENANT_PREFIX
 from strongroom_storage.transaction import Transaction
 
 CURRENT_REQUEST: Final[ContextVar[Request | None]] = ContextVar("tenant request", default=None)
-"""The request that this task handles in a namespace other than root. Without one, no limit applies."""
+"""The current request in a non-root namespace. Limits are not enforced while it is None, as in background work."""
 
 _BYTE_LIMIT_EXEMPT_REQUEST: Final = Request(Operation.DELETE, "")
-"""Replaces a request once it has added bytes, so that the byte limit never stops a request half-way."""
+"""Replaces `CURRENT_REQUEST` after its first write that adds bytes, so that `max_bytes` never fails it midway."""
 
 _ENGINE_DATA_PREFIX: Final = "logical/"
 
 _ADVANCE_BATCH_SIZE: Final = 32
-"""Due times that one transaction moves, which takes about a millisecond."""
+"""Due times rescheduled per transaction. A batch takes about a millisecond."""
 
 REVOCATION_RESERVE_BYTES: Final = 1 << 20
 """How far a revocation with `Request.stores_input` may exceed `max_bytes`: enough for about 500 certificates.
 
-A tenant that has its CA's key can sign any number of them.
+The reserve is bounded because a tenant that holds its CA's key can sign and revoke any number of certificates.
 """
 
 
@@ -57,7 +59,7 @@ class LedgerEntry(msgspec.Struct, frozen=True, array_like=True):
     leases_due: float = math.inf
     periodic_due: float = math.inf
     writes: int = 0
-    """Counts the namespace's transactions, so that periodic work notices one that it may have missed."""
+    """The number of write transactions in the namespace. Periodic work uses it to detect concurrent writes."""
 
 
 class DueWork(NamedTuple):
@@ -88,14 +90,14 @@ class Ledger:
         self._due_listeners.append(listener)
 
     def get(self, namespace_id: str, tx: Transaction | None = None) -> LedgerEntry:
-        """Return a namespace's entry, as applied or as a transaction sees it."""
+        """Return a namespace's entry from the applied state, or through `tx` if it is given."""
         source = self._entries if tx is None else tx.at(self._entries)
         return source.get_checked(namespace_id, decode_entry) or LedgerEntry()
 
-    # --- the end of a transaction
+    # --- pre-commit accounting
 
     def record_write(self, tx: Transaction) -> None:
-        """Add the bookkeeping for a transaction's writes. Raises TooManyRequests or NotFound to reject them all."""
+        """Add the ledger updates for a transaction's writes. Raises TooManyRequests or NotFound to abort it."""
         by_namespace: dict[str, list[tuple[str, int, int]]] = {}
         for key, old_size, new_size in tx.list_size_changes():
             if key.startswith(TENANT_PREFIX):
@@ -106,7 +108,7 @@ class Ledger:
             if record is not None and not (record.tainted and CURRENT_REQUEST.get() is not None):
                 self._record_changes(tx, record, changes)
             elif record is not None or any(new_size >= 0 for _, _, new_size in changes):
-                raise build_not_found_error()  # the deletion could miss what a late request writes
+                raise build_not_found_error()  # namespace deletion could miss the keys of a late write
 
     def _record_changes(self, tx: Transaction, record: NamespaceRecord, changes: list[tuple[str, int, int]]) -> None:
         change, due, is_tenant_data = summarize_write(changes)
@@ -172,7 +174,7 @@ class Ledger:
         return entries
 
     def is_scheduled(self, work: DueWork) -> bool:
-        """Return whether a listed entry is still in the due index, counting commits in flight."""
+        """Return whether a listed entry is still in the due index, taking in-flight commits into account."""
         with self._due_index.transaction() as tx:
             return tx.get(work.key) is not None
 
@@ -186,7 +188,7 @@ class Ledger:
             self._put_entry(tx.at(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
-        """Make work due immediately if it was scheduled while the clock was ahead. Its visit recomputes the time."""
+        """Reschedule to now all work that was scheduled while the clock was ahead. Running it resets its due time."""
         async for key, _seconds_ahead in iter_entries_from_future(self._due_index, "", self._now()):
             namespace_id, _, kind = parse_due_key(key)[1].partition("/")
             with self._due_index.transaction() as tx:
@@ -195,7 +197,7 @@ class Ledger:
             await tx.commit()
 
     async def advance_due_times(self, seconds: float) -> None:
-        """Make work due immediately if it is scheduled within `seconds`. Its visit recomputes the time."""
+        """Reschedule to now all work that is due within `seconds`. Running it resets its due time."""
         now = self._now()
         after = build_due_key(now, "~")
         end = build_due_key(now + seconds, "~")
@@ -213,7 +215,7 @@ class Ledger:
         tx.at(self._due_index).delete(work.key)
 
     def close(self, tx: Transaction, record: NamespaceRecord) -> None:
-        """Delete the entry of an emptied namespace, and subtract what is left of its usage from its ancestors."""
+        """Delete the entry of an emptied namespace, and subtract its remaining usage from its ancestors."""
         entries = tx.at(self._entries)
         entry = self.get(record.id, tx)
         self._add_to_ancestors(entries, record, Usage(namespaces=-1).add(entry.usage, -1))

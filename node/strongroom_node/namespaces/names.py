@@ -30,13 +30,15 @@ def is_valid_name(name: str) -> bool:
 def validate_name(name: str) -> None:
     """Raise BadRequest with the rule that a name breaks."""
     if len(name) > NAME_CHARACTERS_MAX:
-        raise BadRequest(f"a namespace name has at most {NAME_CHARACTERS_MAX} characters")
+        raise BadRequest(f"a namespace name must not exceed {NAME_CHARACTERS_MAX} characters")
     if name in RESERVED_NAMES:
         raise BadRequest(f'"{name}" is a reserved path and cannot be used as a namespace name')
     if "/" in name:
         raise BadRequest('a namespace name must not contain "/": send the request to the parent namespace')
     if not is_valid_name(name):
-        raise BadRequest("a namespace name consists of printable ASCII characters other than space + * ? # % and \\")
+        raise BadRequest(
+            "a namespace name must consist of printable ASCII characters other than space + * ? # % and \\"
+        )
 
 
 def parse_suffix(text: str) -> str:

@@ -410,7 +410,7 @@ class Core:
         if self.is_active and self.cluster.gateway is not None:
             await self.cluster.gateway.obtain_read_index()
         if not self.is_active:
-            raise NotActive("the active node handles this path")
+            raise NotActive("this path must be handled by the active node")
 
     def health(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""

@@ -16,7 +16,7 @@ async def _skip_reload(_subsystem: str) -> bool:
 
 
 def _reject_follow_log(_level: str, _format: str) -> ChunkedBody:
-    raise Unavailable("this process has no log")
+    raise Unavailable("log streaming is not available in this process")
 
 
 def _ignore_log_level(_level: str, _name: str) -> None:

@@ -78,7 +78,7 @@ def test_worst_case_unauthenticated_bodies_decode_in_milliseconds(body, content_
 
 def test_large_unauthenticated_body_cannot_have_many_entries():
     assert decode_small_body(build_list_body(b"9" * 9), "")
-    with pytest.raises(WireError, match="entries in a large body"):
+    with pytest.raises(WireError, match="entries in a large unauthenticated request"):
         decode_small_body(build_list_body(b"9" * 20), "")
 
 

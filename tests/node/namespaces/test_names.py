@@ -10,7 +10,7 @@ from strongroom_node.tokens import ids
 @pytest.mark.parametrize(
     ("name", "rule"),
     [
-        ("x" * 65, "at most 64 characters"),
+        ("x" * 65, "must not exceed 64 characters"),
         ("sys", "reserved"),
         ("api-lock", "reserved"),
         ("..", "reserved"),

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _CONTINUE_RESPONSE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _BODY_TRUNCATED_MESSAGE: Final = "the request body is truncated"
-_READ_TIMEOUT_MESSAGE: Final = "the request did not arrive in time"
+_READ_TIMEOUT_MESSAGE: Final = "timed out reading the request"
 _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may pipeline ahead of its responses before reading pauses."""
 

@@ -59,7 +59,7 @@ def _configure_context(context: ssl.SSLContext, settings: TLSSettings) -> None:
     except KeyError as error:
         raise TLSInvalid(f"unknown TLS version {error.args[0]}") from error
     if context.minimum_version > context.maximum_version:
-        raise TLSInvalid("tls_min_version is above tls_max_version")
+        raise TLSInvalid("tls_min_version must not be greater than tls_max_version")
     context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
     context.set_alpn_protocols(["http/1.1"])
     _choose_ciphers(context, settings.cipher_suites)
@@ -85,7 +85,7 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
             raise TLSInvalid(diagnosis or f"{settings.client_ca}: {_describe_error(error)}") from error
     if settings.requires_client_certificate:
         if settings.client_ca is None:
-            raise TLSInvalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
+            raise TLSInvalid("tls_require_and_verify_client_cert requires tls_client_ca_file")
         context.verify_mode = ssl.CERT_REQUIRED
     elif (
         settings.requests_client_certificate
@@ -125,7 +125,7 @@ def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
     except (OSError, ssl.SSLError, ValueError) as error:
         diagnosis = diagnose_pem_file(certificate, CERTIFICATE) or diagnose_pem_file(key, KEY)
         if not diagnosis and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
-            diagnosis = f"{key}: this key does not belong to the certificate {certificate}"
+            diagnosis = f"{key}: the private key does not match the certificate {certificate}"
         raise TLSInvalid(diagnosis or f"{certificate}, {key}: {_describe_error(error)}") from error
 
 

@@ -309,7 +309,7 @@ def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_ma
         if (authority := _AUTHORITY.match(target)) is not None:
             target = target[authority.end() :]
     if not version.startswith("1."):
-        raise WireError(505, "HTTP/1.1 is spoken here")
+        raise WireError(505, "unsupported HTTP version; use HTTP/1.1")
     is_http_11 = version == "1.1"
     if is_http_11 and "Host" not in headers:
         raise WireError(400, _MALFORMED)

@@ -73,7 +73,7 @@ def _read_v2(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
         return None, header_bytes
     address_bytes = 4 if family == _TCP4 else 16
     if length < 2 * address_bytes + 4:
-        raise ProxyHeaderInvalid("the addresses are cut short")
+        raise ProxyHeaderInvalid("the address block is truncated")
     body = data[_V2_HEAD_BYTES : _V2_HEAD_BYTES + length]
     return (
         str(ip_address(body[:address_bytes])),
