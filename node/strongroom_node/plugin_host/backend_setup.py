@@ -51,7 +51,7 @@ async def set_up_backend(instance: PluginInstance, callbacks: Callbacks, config:
     """Create the instance's backend, and return its kind: `secret`, `auth`, or "" if it declares none."""
     arguments = SetupArgs(await instance.serve_callbacks(callbacks), dict(config), uuid)
     if error := (await instance.call("/pb.Backend/Setup", arguments, TextMessage)).value:
-        raise PluginUnavailable(instance.binary.name, f"its setup failed: {sanitize_text(error)}")
+        raise PluginUnavailable(instance.binary.name, f"backend setup failed: {sanitize_text(error)}")
     return BACKEND_KINDS.get((await instance.call("/pb.Backend/Type", Empty(), NumberMessage)).value, "")
 
 

@@ -44,7 +44,7 @@ def open_verified(settings: HostSettings, binary: PluginBinary) -> int:
     if not settings.directory:
         raise PluginUnavailable(binary.name, "plugin_directory is not configured on this node")
     if "/" in binary.command or "\0" in binary.command:
-        raise PluginUnavailable(binary.name, "its command must name a file directly in plugin_directory")
+        raise PluginUnavailable(binary.name, "the command must name a file directly in plugin_directory")
     try:
         directory = os.open(settings.directory, os.O_PATH | os.O_DIRECTORY)
         try:
@@ -60,29 +60,29 @@ def open_verified(settings: HostSettings, binary: PluginBinary) -> int:
             raise
     except OSError as error:
         reason = "it is a symbolic link" if error.errno == errno.ELOOP else error.strerror
-        raise PluginUnavailable(binary.name, f"cannot read its file in plugin_directory: {reason}") from None
+        raise PluginUnavailable(binary.name, f"cannot read the binary in plugin_directory: {reason}") from None
     return descriptor
 
 
 def _check_file(settings: HostSettings, binary: PluginBinary, descriptor: int) -> None:
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode):
-        raise PluginUnavailable(binary.name, "its command is not a regular file")
+        raise PluginUnavailable(binary.name, "the binary is not a regular file")
     if not status.st_mode & 0o111:
-        raise PluginUnavailable(binary.name, "its file is not executable")
-    _check_permissions(settings, binary, status, "its file")
+        raise PluginUnavailable(binary.name, "the binary is not executable")
+    _check_permissions(settings, binary, status, "the binary")
     with open(descriptor, "rb", buffering=0, closefd=False) as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     if digest != binary.sha256.lower():
-        raise PluginUnavailable(binary.name, "checksums did not match: its file differs from the catalog's SHA-256")
+        raise PluginUnavailable(binary.name, "checksums did not match: the binary's SHA-256 differs from the catalog's")
 
 
 def _check_permissions(settings: HostSettings, binary: PluginBinary, status: os.stat_result, subject: str) -> None:
     if not (settings.file_uid or settings.file_permissions):
         return
     if status.st_uid not in {os.geteuid(), settings.file_uid}:
-        raise PluginUnavailable(binary.name, f"{subject} belongs neither to the server's user nor to plugin_file_uid")
+        raise PluginUnavailable(binary.name, f"{subject} is not owned by the server's user or plugin_file_uid")
     mode = stat.S_IMODE(status.st_mode)
     if mode & (stat.S_IWGRP | stat.S_IWOTH) and mode != settings.file_permissions:
-        reason = f"{subject} is writable by other users, and its mode {mode:04o} is not plugin_file_permissions"
+        reason = f"{subject} is writable by other users, and its mode {mode:04o} differs from plugin_file_permissions"
         raise PluginUnavailable(binary.name, reason)

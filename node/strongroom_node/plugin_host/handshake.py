@@ -96,18 +96,18 @@ def parse_handshake(line: bytes, binary: PluginBinary, environment: Mapping[str,
     """Parse `1|VERSION|unix|SOCKET|grpc|CERTIFICATE`. Raises HandshakeInvalid."""
     fields = line.decode(errors="replace").strip().split("|")
     if len(fields) < 6 or fields[0] != "1":
-        raise HandshakeInvalid("its first line of output is not the handshake of a Vault plugin")
+        raise HandshakeInvalid("the first line of output is not a Vault plugin handshake")
     _, version, network, address, protocol, certificate = fields[:6]
     if version not in _list_protocol_versions(binary) or protocol != "grpc":
-        raise HandshakeInvalid("its protocol version is not supported; build it with the SDK of Vault 1.12 or later")
+        raise HandshakeInvalid("unsupported protocol version; build the plugin with the SDK of Vault 1.12 or later")
     directories = {PurePath(environment[name]) for name in ("PLUGIN_UNIX_SOCKET_DIR", "TMPDIR")}
     if network != "unix" or PurePath(address).parent not in directories:
-        raise HandshakeInvalid("it does not listen on a Unix socket in its temporary directory")
+        raise HandshakeInvalid("the plugin does not listen on a Unix socket in its temporary directory")
     try:
         der = base64.b64decode(certificate + "==")
         x509.load_der_x509_certificate(der)
     except (ValueError, x509.InvalidVersion):
-        raise HandshakeInvalid("its handshake has no valid TLS certificate") from None
+        raise HandshakeInvalid("the handshake has no valid TLS certificate") from None
     return Handshake(address, der)
 
 

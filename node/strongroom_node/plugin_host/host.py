@@ -86,7 +86,7 @@ class PluginHost:
         instance = await self._open_instance(binary, owner)
         if reload_count != self._reload_count:  # the reload missed it, and its binary may no longer be allowed
             await instance.close()
-            raise PluginUnavailable(binary.name, "plugins were reloaded while it started; retry the request")
+            raise PluginUnavailable(binary.name, "plugins were reloaded during startup; retry the request")
         return instance
 
     async def _open_instance(self, binary: PluginBinary, owner: str) -> PluginInstance:
@@ -100,7 +100,7 @@ class PluginHost:
             failure = self._failures.get(binary)
             if failure is not None and (remaining_seconds := failure.retry_at - time.monotonic()) > 0:
                 raise PluginUnavailable(
-                    binary.name, f"{failure.reason}; the next start is in {remaining_seconds:.1f} s"
+                    binary.name, f"{failure.reason}; next start attempt in {remaining_seconds:.1f} s"
                 )
             try:
                 process = await self._start_process(binary, term)
@@ -198,7 +198,7 @@ class PluginHost:
         if not process.has_crashed:
             self._failures.pop(process.binary, None)
         elif process.binary in self._failures and now - usage.connected_at < STABLE_UPTIME_SECONDS:
-            self._record_failure(process.binary, "it has crashed repeatedly")
+            self._record_failure(process.binary, "the process has crashed repeatedly")
         else:
             self._failures[process.binary] = _StartFailure(0.0, now, "")
 

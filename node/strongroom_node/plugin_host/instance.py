@@ -51,7 +51,7 @@ class PluginInstance:
     async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- expiry starts a health check
         """Call a method by its full name. Raises PluginUnavailable, PluginFailed or PluginCallRejected."""
         if not self.is_alive:
-            raise PluginUnavailable(self.binary.name, "it has exited or was reloaded; retry the request")
+            raise PluginUnavailable(self.binary.name, "the process has exited or was reloaded; retry the request")
         return await self.process.call(method, message, reply_type, self._multiplex_id, timeout or CALL_TIMEOUT_SECONDS)
 
     async def serve_callbacks(self, callbacks: "Callbacks") -> int:

@@ -55,7 +55,7 @@ class PluginProcess:
         self.has_crashed = False
         self._on_exit = on_exit
         self._is_stopping = False
-        self._exit_reason = "it was stopped"
+        self._exit_reason = "the process was stopped"
         self._credentials = handshake.generate_credentials()
         self._output = PluginLog(binary.name)
         self._tasks = BackgroundTasks()
@@ -93,7 +93,7 @@ class PluginProcess:
                 )
                 self._resources = resources.pop_all()
         except OSError as error:
-            reason = f"cannot create its process or its directory in plugin_tmpdir: {error.strerror}"
+            reason = f"cannot create the process or its directory in plugin_tmpdir: {error.strerror}"
             raise PluginUnavailable(self.binary.name, reason) from None
         self._tasks.spawn("stderr", self._relay_output("stderr", self._stderr))
         self._exit_task = asyncio.create_task(self._release_after_exit(), name="plugin exit", context=Context())
@@ -115,7 +115,7 @@ class PluginProcess:
                     raise PluginUnavailable(name, f"{self._exit_reason} before its handshake; see the server's log")
                 await self._open_channel(handshake.parse_handshake(self._first_line.result(), self.binary, environment))
         except TimeoutError:
-            raise PluginUnavailable(name, f"it did not start within {START_TIMEOUT_SECONDS:g} s") from None
+            raise PluginUnavailable(name, f"the process did not start within {START_TIMEOUT_SECONDS:g} s") from None
         except handshake.HandshakeInvalid as error:
             raise PluginUnavailable(name, str(error)) from None
         except PluginFailed as error:
@@ -170,14 +170,14 @@ class PluginProcess:
         if self._channel is None or not self.is_running:
             raise PluginUnavailable(name, f"{self._exit_reason}; retry the request")
         if self._call_count >= CALLS_MAX:
-            raise PluginUnavailable(name, f"{CALLS_MAX} calls to it are already in flight")
+            raise PluginUnavailable(name, f"{CALLS_MAX} calls are already in flight")
         self._call_count += 1
         try:
             async with asyncio.timeout(seconds):
                 return await self._channel.call(method, message, reply_type, multiplex_id)
         except TimeoutError:
             self._start_health_check(self._channel)
-            raise PluginFailed(name, f"it did not respond within {seconds:g} s") from None
+            raise PluginFailed(name, f"the process did not respond within {seconds:g} s") from None
         except PluginFailed:
             if (health_check := self._start_health_check(self._channel)) is not None:
                 await health_check.wait()  # so that the next request finds a dead process replaced
@@ -212,7 +212,7 @@ class PluginProcess:
             # An empty context, because every callback would inherit that of the current request.
             await asyncio.create_task(server.start(address, self._server_tls), context=Context())
         except OSError as error:
-            raise PluginUnavailable(self.binary.name, f"cannot listen for its calls: {error.strerror}") from None
+            raise PluginUnavailable(self.binary.name, f"cannot listen for callbacks: {error.strerror}") from None
         if not self.is_running:
             server.close()
             raise PluginUnavailable(self.binary.name, self._exit_reason)
@@ -295,4 +295,4 @@ class PluginProcess:
 
 def _describe_exit(exit_code: bytes) -> str:
     code = int(exit_code or -signal.SIGKILL)
-    return f"it was killed by signal {-code}" if code < 0 else f"it exited with status {code}"
+    return f"the process was killed by signal {-code}" if code < 0 else f"the process exited with status {code}"

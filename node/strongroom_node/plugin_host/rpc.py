@@ -72,7 +72,7 @@ class PluginChannel:
                 _limit_message_size(call)
                 reply = await call.recv_message()
         if reply is None:
-            raise PluginFailed(self._name, "its response is empty")
+            raise PluginFailed(self._name, "the response is empty")
         return reply
 
     async def receive_stream(self, method: str, reply_type: type[T], consume: Callable[[T], Awaitable[None]]) -> None:
@@ -103,11 +103,11 @@ class PluginChannel:
         except GRPCError as error:
             raise PluginCallRejected(self._name, error.status.value, error.message or error.status.name) from None
         except _MessageTooLarge:
-            raise PluginFailed(self._name, f"its response is larger than {MESSAGE_BYTES_MAX >> 20} MiB") from None
+            raise PluginFailed(self._name, f"the response is larger than {MESSAGE_BYTES_MAX >> 20} MiB") from None
         except (OSError, StreamTerminatedError, ProtocolError, h2.exceptions.H2Error):
-            raise PluginFailed(self._name, "the connection to it was lost; see the server's log") from None
+            raise PluginFailed(self._name, "the connection was lost; see the server's log") from None
         except (ValueError, AssertionError, NotImplementedError):  # grpclib: a truncated or a compressed message
-            raise PluginFailed(self._name, "its response is not a valid message") from None
+            raise PluginFailed(self._name, "the response is not a valid message") from None
 
 
 class CallbackServer:

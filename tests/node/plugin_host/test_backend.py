@@ -196,14 +196,16 @@ async def test_invalid_reply_or_hanging_handler_fails_only_its_own_request(node,
     await node.request("update", "sys/mounts/broken", type="fake", options={"setup_error": "no licence"})
     with capture_logs() as records:
         errors = [await node.expect_error("read", "broken/describe", token="") for _ in range(2)]
-    assert {str(error) for error in errors} == {'plugin "fake" is unavailable: its setup failed; see the server\'s log'}
+    assert {str(error) for error in errors} == {
+        'plugin "fake" is unavailable: backend setup failed; see the server\'s log'
+    }
     assert "no licence" in str(records)
     assert (await node.request("read", "fake/describe")).data["pid"] == pid
 
 
 async def test_request_that_crashes_the_plugin_is_not_repeated(node):
     request = Request(Operation.READ, "fake/exit", token="root")
-    with pytest.raises(PluginFailed, match="connection to it was lost"):
+    with pytest.raises(PluginFailed, match="the connection was lost"):
         await node.core.dispatcher.handle(request)
     assert len((await node.request("list", "fake/items/exits")).data["keys"]) == 1
     request = Request(Operation.READ, "fake/describe", token="root")

@@ -41,9 +41,9 @@ async def host(tmp_path):
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ("exit 7", "it exited with status 7 before its handshake"),
-        ("echo hunter2; exec sleep 600", "not the handshake of a Vault plugin"),
-        ("exec cat /dev/zero", "not the handshake of a Vault plugin"),
+        ("exit 7", "the process exited with status 7 before its handshake"),
+        ("echo hunter2; exec sleep 600", "not a Vault plugin handshake"),
+        ("exec cat /dev/zero", "not a Vault plugin handshake"),
         ("while :; do echo flood >&2; done", "did not start within"),
     ],
 )
@@ -56,7 +56,7 @@ async def test_plugin_that_does_not_start_is_killed_and_retried_with_backoff(
     with pytest.raises(PluginUnavailable, match=reason):
         await host.open(binary, "mount")
     monkeypatch.setattr("strongroom_node.plugin_host.host.time", type("Stopped", (), {"monotonic": lambda: 0.0}))
-    with pytest.raises(PluginUnavailable, match=f"{reason}.*the next start is in"):
+    with pytest.raises(PluginUnavailable, match=f"{reason}.*next start attempt in"):
         await host.open(binary, "mount")
 
 

@@ -32,7 +32,7 @@ from strongroom_storage.errors import StorageError
 SETUP_RETRY_SECONDS: Final = 1.0
 """The delay after a failed setup. Each attempt may start a process, and needs no token."""
 
-_SETUP_FAILED_REASON: Final = "its setup failed; see the server's log"
+_SETUP_FAILED_REASON: Final = "backend setup failed; see the server's log"
 """The plugin's own text may quote its settings, and the caller is not authenticated yet."""
 
 _ERROR_TYPE_USER: Final = 1
@@ -139,7 +139,7 @@ class PluginEngine(Engine):
             await set_up_backend(instance, methods, config, mount.backend_uuid or mount.uuid) == "auth"
         ) != mount.is_auth:
             expected = "an auth method" if mount.is_auth else "a secrets engine"
-            raise PluginUnavailable(self._name, f"it is not {expected}")
+            raise PluginUnavailable(self._name, f"the plugin is not {expected}")
         paths_reply = await instance.call("/pb.Backend/SpecialPaths", Empty(), messages.SpecialPathsReply)
         error = (await instance.call("/pb.Backend/Initialize", Empty(), messages.InitializeReply)).error
         if error is not None:  # the mount still serves, as in Vault, so that its configuration can be corrected
@@ -165,7 +165,7 @@ class PluginEngine(Engine):
         if reply.error.type == _ERROR_TYPE_USER:
             raise BadRequest(format_multierror(reason))
         _log.error("plugin existence check failed", plugin=self._name, path=self.mount.path, reason=reason)
-        raise PluginFailed(self._name, "its existence check failed; see the server's log")  # no policy was checked yet
+        raise PluginFailed(self._name, "the existence check failed; see the server's log")  # no policy was checked yet
 
     async def handle_request(self, request: Request) -> Response | None:
         """Pass a client's request to the plugin, once, and create the lease or the login that it returns."""

@@ -55,7 +55,7 @@ def decode_object(name: str, text: str) -> dict[str, Any] | None:
     try:
         decoded: dict[str, Any] | None = _decode_object(text or "null")
     except (msgspec.MsgspecError, RecursionError):
-        raise PluginFailed(name, "its data is not a JSON object") from None
+        raise PluginFailed(name, "the returned data is not a JSON object") from None
     return decoded
 
 
@@ -105,7 +105,7 @@ def build_response(
         response.raw = _build_raw_response(name, data)
         response.headers |= {header: str(data[key]) for key, header in _RAW_HEADERS.items() if key in data}
     if not all(map(_HEADER_VALUE.fullmatch, response.headers.values())):
-        raise PluginFailed(name, "a header of its response is invalid")
+        raise PluginFailed(name, "the response has an invalid header")
     return response
 
 
@@ -114,13 +114,13 @@ def _build_raw_response(name: str, data: dict[str, Any]) -> EncodedResponse:
     content_type = data.get("http_content_type", "")
     text = data.get("http_raw_body")
     if not isinstance(status, int) or not 200 <= status <= 599:
-        raise PluginFailed(name, "its http_status_code is invalid")
+        raise PluginFailed(name, "the response has an invalid http_status_code")
     if not isinstance(content_type, str) or not _HEADER_VALUE.fullmatch(content_type):
-        raise PluginFailed(name, "its http_content_type is invalid")
+        raise PluginFailed(name, "the response has an invalid http_content_type")
     if text is None or status in {204, 304}:
         return EncodedResponse(status, content_type=content_type)
     if not isinstance(text, str):
-        raise PluginFailed(name, "its http_raw_body is invalid")
+        raise PluginFailed(name, "the response has an invalid http_raw_body")
     if "http_raw_body_already_json_decoded" not in data:
         with suppress(ValueError):  # Go encodes bytes in base64, and a string as it is
             return EncodedResponse(status, base64.b64decode(text, validate=True), content_type)
@@ -132,7 +132,7 @@ def require_key_list(name: str, data: dict[str, Any] | None) -> None:
     keys = (data or {}).get("keys") or []
     key_info = (data or {}).get("key_info") or {}
     if not (isinstance(keys, list) and isinstance(key_info, dict) and all(isinstance(key, str) for key in keys)):
-        raise PluginFailed(name, "its keys are not a list of strings")
+        raise PluginFailed(name, "the keys in the list response are not a list of strings")
 
 
 def build_secret(name: str, secret: messages.PluginSecret, response_data: str) -> Secret:
@@ -146,7 +146,7 @@ def build_token_params(name: str, auth: messages.PluginAuth) -> TokenParams:
     """Convert the parameters of a token. The core limits its TTLs, and rejects the root policy."""
     options = auth.lease or messages.LeaseOptions()
     if auth.num_uses < 0 or auth.token_type not in _TOKEN_TYPES:
-        raise PluginFailed(name, "the use limit or the type of its token is invalid")
+        raise PluginFailed(name, "the auth response has an invalid num_uses or token_type")
     return TokenParams(
         bound_cidrs=parse_cidrs(auth.bound_cidrs),
         explicit_max_ttl=_to_seconds(auth.explicit_max_ttl),
