@@ -45,7 +45,7 @@ _CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit: its c
 _REASONS: Final = {
     "FAILED_PRECONDITION": "the key version is disabled or destroyed, or the key is not an encryption key",
     "NOT_FOUND": "there is no such key in this project and region",
-    "PERMISSION_DENIED": "the credentials lack the permission, the key does not exist, or the API is not enabled",
+    "PERMISSION_DENIED": "the credentials lack permission, the key does not exist, or the API is not enabled",
 }
 
 _log = structlog.get_logger("seal")
@@ -115,7 +115,7 @@ class CloudKMSKeyService:
                 )
             return convert_response(response, kind)
         except TimeoutError:
-            raise SealUnavailable("no response from Cloud KMS in time") from None
+            raise SealUnavailable("the request to Cloud KMS timed out") from None
         except (SystemUnreachable, SystemRejected, CloudError) as error:
             _log.warning("cloud kms call failed", reason=str(error))
             raise _classify_error(method, error) from None
@@ -132,7 +132,7 @@ def _classify_error(method: str, error: RequestError) -> SealError:
     if isinstance(error, SystemUnreachable):
         return SealUnavailable(f"GCP or its metadata server is unreachable, or failed the call to {method}")
     if not isinstance(error, CloudError):
-        return SealRefused("GCP rejects the credentials, or none were found")
+        return SealRefused("GCP rejected the credentials, or none were found")
     if error.code == "INVALID_ARGUMENT" and "checksum" in error.reason:
         return SealUnavailable(_CORRUPTED_MESSAGE)
     if error.code == "INVALID_ARGUMENT" and method == "decrypt":
@@ -154,7 +154,7 @@ def _load_credentials(stanza: SealStanza) -> ServiceAccountKey | None:
     source = stanza.resolve_string("credentials")
     if not source:
         if find_spec("google") is None or find_spec("google.auth") is None:
-            raise stanza.build_error("set credentials, or install Strongroom with its extra gcp, for google-auth")
+            raise stanza.build_error('set credentials, or install the optional dependency group "gcp" (google-auth)')
         return None
     try:
         if not source.lstrip("\ufeff \t\r\n").startswith("{"):

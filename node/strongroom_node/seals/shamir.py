@@ -25,7 +25,7 @@ class ShamirSeal:
     def with_key(self, unseal_key: bytes) -> "ShamirSeal":
         """Return a seal with the key reconstructed from the shares. Raises UnwrapFailed if its length is wrong."""
         if len(unseal_key) != KEY_BYTES:
-            raise UnwrapFailed(f"an unseal key has {KEY_BYTES} bytes")
+            raise UnwrapFailed(f"the unseal key must be {KEY_BYTES} bytes")
         return ShamirSeal(SecretBytes(unseal_key))
 
     async def wrap(self, key: bytes) -> bytes:

@@ -38,7 +38,9 @@ class StaticSeal:
         key_id = read_envelope_key_id(blob)
         key = self._keys.get(key_id)
         if key is None:
-            raise UnwrapFailed(f"the stored key was wrapped with {key_id!r}, which is neither current nor previous key")
+            raise UnwrapFailed(
+                f"the stored key was wrapped with {key_id!r}, which is neither current_key_id nor previous_key_id"
+            )
         return SecretBytes(open_envelope(key.reveal(), blob))
 
     def get_key(self, key_id: str) -> SecretBytes | None:
@@ -93,7 +95,7 @@ def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
     previous_id = stanza.get_string("previous_key_id")
     previous_key = stanza.get_string("previous_key")
     if bool(previous_id) != bool(previous_key):
-        raise stanza.build_error("previous_key and previous_key_id belong together")
+        raise stanza.build_error("previous_key and previous_key_id must be set together")
     if previous_id:
         if previous_id == current_id:  # a blob's key ID would be ambiguous
             raise stanza.build_error("current_key_id and previous_key_id must differ")
@@ -104,7 +106,7 @@ def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
 def _suggest_fix(value: str) -> str:
     """Return a hint for an invalid key. A mistyped key may start with a slash, so only an existing path is echoed."""
     if value.startswith(("file://", "env://")):
-        return f"; {value} holds something else (`openssl rand -base64 32` generates a key)"
+        return f"; {value} does not contain such a key (`openssl rand -base64 32` generates a key)"
     if os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a name that is too long
         return f"; this is a path: write file://{Path(value).absolute()}"
     if value.startswith("$"):

@@ -84,8 +84,8 @@ async def test_kms_rejection_reports_its_cause_without_the_project_name(gcp, sea
     causes = {
         "disabled": lambda: setattr(crypto_key, "is_enabled", False),
         "no such key": gcp.kms.keys.clear,
-        "lack the permission": account.permissions.clear,
-        "rejects the credentials": lambda: (account.keys.clear(), gcp.tokens.clear()),
+        "lack permission": account.permissions.clear,
+        "rejected the credentials": lambda: (account.keys.clear(), gcp.tokens.clear()),
     }
     for cause, break_seal in causes.items():
         break_seal()

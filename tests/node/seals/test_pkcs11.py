@@ -32,7 +32,7 @@ def test_invalid_setting_is_rejected_by_name(name, value):
 
 def test_missing_extra_error_explains_how_to_install_it(monkeypatch):
     monkeypatch.setattr(pkcs11, "find_spec", lambda _name: None)
-    with pytest.raises(SealConfigInvalid, match="its extra pkcs11"):
+    with pytest.raises(SealConfigInvalid, match='optional dependency group "pkcs11"'):
         pkcs11.create_seal(SETTINGS)
 
 

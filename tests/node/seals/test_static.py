@@ -62,8 +62,8 @@ def test_endless_key_file_is_read_only_up_to_a_limit():
         ({"current_key_id": "a"}, "current_key is required"),
         ({"current_key": "00" * 32}, "current_key_id is required"),
         ({"current_key_id": 1, "current_key": "00" * 32}, "current_key_id must be a string"),
-        ({"previous_key": "00" * 32}, "belong together"),
-        ({"previous_key_id": "b"}, "belong together"),
+        ({"previous_key": "00" * 32}, "must be set together"),
+        ({"previous_key_id": "b"}, "must be set together"),
         ({"previous_key_id": "a", "previous_key": "11" * 32}, "must differ"),
     ],
 )
@@ -83,7 +83,7 @@ async def test_blob_of_the_previous_key_unwraps_and_is_not_current():
     assert (await new.unwrap(blob)).reveal() == b"root key"
     assert not new.is_current(blob)
     assert new.is_current(await new.wrap(b"root key"))
-    with pytest.raises(UnwrapFailed, match="'b', which is neither current nor previous"):
+    with pytest.raises(UnwrapFailed, match="'b', which is neither current_key_id nor previous_key_id"):
         await old.unwrap(await new.wrap(b"root key"))
     assert "00" * 8 not in repr(new)
 

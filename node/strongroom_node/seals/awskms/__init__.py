@@ -24,7 +24,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     stanza = SealStanza(KIND, settings)
     parsed_settings = read_settings(stanza)
     if find_spec(SDK) is None:
-        raise stanza.build_error(f"the AWS SDK is missing: install Strongroom with its extra {KIND}")
+        raise stanza.build_error(f'the AWS SDK is missing: install the optional dependency group "{KIND}"')
     from strongroom_node.seals.awskms.keys import AWSKeyService  # noqa: PLC0415 -- loads the SDK
 
     return KMSSeal(KIND, AWSKeyService(parsed_settings), is_same_key)

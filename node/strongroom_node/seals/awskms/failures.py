@@ -16,21 +16,25 @@ _RETRYABLE_CODES: Final = frozenset({
     "TooManyRequestsException",
 })  # fmt: skip
 _REASONS: Final = {
-    "AccessDenied": "the credentials lack the permission",
-    "AccessDeniedException": "the credentials lack the permission",
+    "AccessDenied": "the credentials lack the required permission",
+    "AccessDeniedException": "the credentials lack the required permission",
     "DisabledException": "the key is disabled",
     "ExpiredToken": "the credentials have expired",
     "ExpiredTokenException": "the credentials have expired",
     "InvalidClientTokenId": "the credentials are not recognized",
     "InvalidKeyUsageException": "the key is not an encryption key",
     "InvalidSignatureException": "the secret key or this machine's clock is wrong",
-    "KMSInvalidStateException": "the key is disabled or will be deleted",
+    "KMSInvalidStateException": "the key is disabled or pending deletion",
     "NotFoundException": "there is no such key in this region",
     "UnrecognizedClientException": "the credentials are not recognized",
 }
 _TRANSPORT_ERRORS: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ...], type[SealError], str], ...]] = (
     (exceptions.ParamValidationError, SealConfigInvalid, "kms_key_id or a role has a format that AWS does not accept"),
-    (exceptions.ProfileNotFound, SealRefused, "shared_creds_profile is not in the AWS files"),
+    (
+        exceptions.ProfileNotFound,
+        SealRefused,
+        "shared_creds_profile was not found in the AWS config or credentials file",
+    ),
     (
         (exceptions.NoCredentialsError, exceptions.PartialCredentialsError),
         SealRefused,
@@ -40,7 +44,7 @@ _TRANSPORT_ERRORS: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ..
     (
         (exceptions.ConnectTimeoutError, exceptions.ReadTimeoutError, TimeoutError),
         SealUnavailable,
-        "no response from AWS in time",
+        "the request to AWS timed out",
     ),
     ((exceptions.ConnectionError, exceptions.HTTPClientError), SealUnavailable, "the AWS endpoint cannot be reached"),
 )
@@ -67,6 +71,6 @@ def _classify_error_response(error: exceptions.ClientError) -> SealError:
     if code in _WRONG_KEY_CODES:
         return UnwrapFailed(f"AWS KMS: {code}: the stored key was not wrapped by this key, or was changed")
     if code in _RETRYABLE_CODES or status == 429 or status >= 500:
-        return SealUnavailable(f"AWS failed {operation} with {code}")
+        return SealUnavailable(f"AWS {operation} failed with {code}")
     reason = _REASONS.get(code)
     return SealRefused(f"AWS rejected {operation}: {code}" + (f": {reason}" if reason else ""))

@@ -117,7 +117,7 @@ class AWSKeyService:
 
     def __repr__(self) -> str:
         """Show the key ID and the region."""
-        return f"{self._settings.key_id} in {self._settings.region or 'its region'}"
+        return f"{self._settings.key_id} in {self._settings.region or 'the default region'}"
 
 
 def _require_field(response: dict[str, Any], name: str, kind: type[V]) -> V:

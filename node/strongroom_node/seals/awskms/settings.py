@@ -48,11 +48,11 @@ def read_settings(stanza: SealStanza) -> AWSKMSSettings:
         web_identity_token_file=stanza.get_string("web_identity_token_file"),
     )
     if bool(settings.access_key) != bool(settings.secret_key):
-        raise stanza.build_error("access_key and secret_key belong together")
+        raise stanza.build_error("access_key and secret_key must be set together")
     if settings.session_token and not settings.access_key:
-        raise stanza.build_error("session_token belongs to an access_key")
+        raise stanza.build_error("session_token requires access_key")
     if settings.web_identity_token_file and not settings.role_arn:
-        raise stanza.build_error("web_identity_token_file needs a role_arn")
+        raise stanza.build_error("web_identity_token_file requires role_arn")
     if settings.endpoint:
         _check_endpoint(stanza, settings.endpoint)
     return settings

@@ -39,7 +39,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
 def _read_name(stanza: SealStanza, setting: str) -> str:
     name = stanza.require_string(setting)
     if not _NAME.fullmatch(name):
-        raise stanza.build_error(f"{setting} must be a name of letters, digits and hyphens, not a URL")
+        raise stanza.build_error(f"{setting} must be a name consisting of letters, digits and hyphens, not a URL")
     return name
 
 

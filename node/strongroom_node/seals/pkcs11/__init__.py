@@ -24,7 +24,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     stanza = SealStanza(KIND, settings)
     parsed_settings = read_settings(stanza)
     if find_spec("pkcs11") is None:
-        raise stanza.build_error(f"python-pkcs11 is missing: install Strongroom with its extra {KIND}")
+        raise stanza.build_error(f'python-pkcs11 is missing: install the optional dependency group "{KIND}"')
     for name, reason in UNUSED_SETTINGS.items():
         if stanza.get_string(name):
             _log.warning("seal setting has no effect", setting=name, reason=reason)

@@ -68,7 +68,7 @@ class HSMKeyService:
 
 def _decrypt(session: Session, reference: KeyReference, ciphertext: bytes) -> bytes:
     keys = _find_keys(session, reference, ObjectClass.PRIVATE_KEY)
-    key = _select_key(keys, UnwrapFailed("the token lacks the key that wrapped the stored key"))
+    key = _select_key(keys, UnwrapFailed("the token does not contain the key that wrapped the stored key"))
     reference = replace(reference, mechanism=_choose_mechanism(reference, key))
     nonce_size = _get_nonce_bytes(reference.mechanism)
     try:

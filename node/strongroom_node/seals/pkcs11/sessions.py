@@ -94,7 +94,7 @@ class TokenSessions:
                 return work(session)
         except MECHANISM_ERRORS as error:
             raise SealRefused(
-                f"the HSM rejects mechanism or rsa_oaep_hash for this key: {get_error_name(error)}"
+                f"the HSM rejected mechanism or rsa_oaep_hash for this key: {get_error_name(error)}"
             ) from None
         except PKCS11Error as error:
             if library is not None:
@@ -124,7 +124,7 @@ class TokenSessions:
                 self._pin_error = get_error_name(error)
             else:
                 return session
-        raise SealRefused(f"the HSM rejected pin ({self._pin_error}); {self._pin_advice}")
+        raise SealRefused(f"the HSM rejected the PIN ({self._pin_error}); {self._pin_advice}")
 
 
 def _load_library(path: str) -> Any:

@@ -14,13 +14,13 @@ MECHANISMS: Final = {"AES_GCM": AES_GCM, "AES_CBC_PAD": AES_CBC_PAD, "AES_CBC": 
 """CBC needs no HMAC key here: a modified data key fails to open the envelope, which uses AES-GCM."""
 OAEP_HASHES: Final = ("sha1", "sha224", "sha256", "sha384", "sha512")
 
-_NO_HMAC_REASON: Final = "the envelope around the root key is authenticated already"
+_NO_HMAC_REASON: Final = "the envelope around the root key is already authenticated"
 _NO_DEFAULT_REASON: Final = "each wrapped key records its label"
 UNUSED_SETTINGS: Final = {
     **dict.fromkeys(("hmac_key_label", "hmac_key_id", "hmac_mechanism"), _NO_HMAC_REASON),
     **dict.fromkeys(("default_key_label", "default_hmac_key_label"), _NO_DEFAULT_REASON),
     "max_parallel": "the seal sends one request at a time",
-    "rsa_encrypt_local": "the HSM always encrypts",
+    "rsa_encrypt_local": "encryption always takes place in the HSM",
 }
 
 
@@ -71,7 +71,7 @@ def read_settings(stanza: SealStanza) -> PKCS11Settings:
     if stanza.get_string("rsa_oaep_label"):
         raise stanza.build_error("rsa_oaep_label is not supported")
     stanza.require_string("pin")
-    stanza.get_boolean("disable_software_encryption")  # the HSM always encrypts, which satisfies both values
+    stanza.get_boolean("disable_software_encryption")  # only validated: encryption always takes place in the HSM
     key = _read_key(stanza)
     generates_key = stanza.get_boolean("generate_key")
     if generates_key and key.mechanism == RSA_OAEP:
@@ -119,4 +119,4 @@ def _read_number(stanza: SealStanza, name: str) -> int:
     try:
         return int(text, 16 if text.startswith("0x") else 10)
     except ValueError:
-        raise stanza.build_error(f"{name} must be a decimal number, or a hexadecimal one with 0x") from None
+        raise stanza.build_error(f"{name} must be a decimal or 0x-prefixed hexadecimal number") from None

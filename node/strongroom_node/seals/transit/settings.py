@@ -37,7 +37,7 @@ def read_settings(stanza: SealStanza) -> TransitSettings:
     address = _parse_address(stanza)
     mount_path = stanza.require_string("mount_path").strip("/")
     if not mount_path or ".." in mount_path.split("/"):
-        raise stanza.build_error("mount_path is not the path of a mount")
+        raise stanza.build_error("mount_path is not a valid mount path")
     token = stanza.get_string("token")
     namespace = stanza.get_string("namespace").strip("/")
     for name, value in (("token", token), ("namespace", namespace)):
@@ -66,7 +66,7 @@ def _parse_address(stanza: SealStanza) -> str:
     if url_parts.scheme not in ("http", "https") or not is_valid:
         raise stanza.build_error("address must be a URL that begins with https:// or http://")
     if url_parts.username is not None or url_parts.query or url_parts.fragment:
-        raise stanza.build_error("address must be a scheme, a host and a port")
+        raise stanza.build_error("address must not contain user info, a query or a fragment")
     return f"{url_parts.scheme}://{url_parts.netloc}{url_parts.path}"
 
 
@@ -74,7 +74,7 @@ def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:
     """Build a context for TLS 1.2 or later. A configured CA replaces the system's CAs."""
     ca_file, certificate, key = (stanza.get_string(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):
-        raise stanza.build_error("tls_client_cert and tls_client_key belong together")
+        raise stanza.build_error("tls_client_cert and tls_client_key must be set together")
     verification = Verification.NONE if stanza.get_boolean("tls_skip_verify") else Verification.FULL
     try:
         context = create_client_context(verification, has_own_cas=bool(ca_file))

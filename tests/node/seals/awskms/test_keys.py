@@ -124,7 +124,7 @@ async def test_missing_credentials_are_reported(settings):
     without = {name: value for name, value in settings.items() if name not in ("access_key", "secret_key")}
     with pytest.raises(SealRefused, match="no AWS credentials were found"):
         await create_service(without).encrypt(KEY)
-    with pytest.raises(SealRefused, match="shared_creds_profile is not in the AWS files"):
+    with pytest.raises(SealRefused, match="shared_creds_profile was not found in the AWS config or credentials file"):
         await create_service(without, shared_creds_profile="absent").encrypt(KEY)
 
 

@@ -26,10 +26,10 @@ def test_settings_repr_omits_the_credentials():
     ("settings", "reason"),
     [
         ({"kms_key_id": ""}, "kms_key_id is required"),
-        ({"access_key": "hunter1"}, "access_key and secret_key belong together"),
-        ({"secret_key": "hunter2"}, "access_key and secret_key belong together"),
-        ({"session_token": "hunter3"}, "session_token belongs to an access_key"),
-        ({"web_identity_token_file": "/x"}, "web_identity_token_file needs a role_arn"),
+        ({"access_key": "hunter1"}, "access_key and secret_key must be set together"),
+        ({"secret_key": "hunter2"}, "access_key and secret_key must be set together"),
+        ({"session_token": "hunter3"}, "session_token requires access_key"),
+        ({"web_identity_token_file": "/x"}, "web_identity_token_file requires role_arn"),
         ({"endpoint": "kms.internal"}, "endpoint must be a URL"),
         ({"endpoint": "https://[::1"}, "endpoint must be a URL"),
         ({"region": 5}, "region must be a string"),
@@ -58,7 +58,7 @@ def test_account_is_parsed_from_a_key_arn(key, account):
 
 def test_missing_sdk_error_explains_how_to_install_it(monkeypatch):
     monkeypatch.setattr(awskms, "find_spec", lambda _name: None)
-    with pytest.raises(SealConfigInvalid, match=r"the AWS SDK is missing: install Strongroom with its extra awskms"):
+    with pytest.raises(SealConfigInvalid, match='AWS SDK is missing: install the optional dependency group "awskms"'):
         awskms.create_seal({"kms_key_id": "k"})
     assert importlib.util.find_spec(awskms.SDK) is not None
 

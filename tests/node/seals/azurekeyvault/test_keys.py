@@ -120,7 +120,7 @@ async def test_stored_key_id_cannot_point_to_another_vault_or_key(azure, seal, k
         ({"client_secret": "env://NOT_SET"}, "refers to env://NOT_SET, which is empty"),
         ({"client_secret": "file:///no/such/file"}, "not a readable text file"),
         ({"environment": "Mars"}, "environment is one of"),
-        ({"client_secret": "secret"}, "client_secret needs tenant_id and client_id"),
+        ({"client_secret": "secret"}, "client_secret requires tenant_id and client_id"),
     ],
 )
 def test_invalid_stanza_is_rejected_with_the_setting_name(change, message):

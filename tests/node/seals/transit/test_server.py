@@ -74,7 +74,7 @@ def test_wrong_seal_aborts_the_start_with_a_message(tmp_path, transit_server, tr
     transit_server.make_key("other")
     other = format_stanza(transit_server, "other", transit_server.make_token("other"))
     for seal, reason in (
-        (other, 'seal "transit" does not open this store: the server returned 400'),
+        (other, 'seal "transit" cannot unseal this storage: the server returned 400'),
         ("", 'this store is sealed with "transit" but the configured seal is "shamir"'),
     ):
         assert f"error starting the server: {reason}" in read_failed_start_log(tmp_path, seal)
