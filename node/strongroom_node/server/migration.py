@@ -87,9 +87,7 @@ async def _copy_storage(
         if not sum(1 for _ in state.records()):  # the index of an empty database counts the start of our own term
             raise ConfigInvalid("the source is empty")
         await TRANSFERS[destination[0]].fill(destination[1], state)
-        return (
-            f'Everything up to entry {state.log_index} of storage "{source[0]}" is in storage "{destination[0]}" now.'
-        )
+        return f'Migrated storage "{source[0]}" to storage "{destination[0]}", up to log index {state.log_index}.'
 
 
 def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]:

@@ -72,7 +72,7 @@ def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
         file = ""
         if listener.tls_pki_path and not listener.tls_disable:
             if directory is None:
-                raise ConfigInvalid(f"listener {listener.address}: tls_pki_path needs a storage that has a path")
+                raise ConfigInvalid(f"listener {listener.address}: tls_pki_path requires a storage backend with a path")
             file = str(directory / f"listener-{re.sub(r'[^0-9A-Za-z.]+', '-', listener.address).strip('-')}.pem")
         listeners.append(replace(listener, tls_cert_file=file, tls_key_file=file) if file else listener)
     return replace(config, listeners=tuple(listeners))

@@ -52,5 +52,5 @@ def _parse_endpoint(api_addr: str) -> ServiceEndpoint:
     """Parse `api_addr` into the address to publish. Raises ValueError."""
     url = urlsplit(api_addr)
     if not url.hostname:
-        raise ValueError("it publishes api_addr, which is not set")
+        raise ValueError("api_addr must be set, because it is the address to publish")
     return ServiceEndpoint(url.hostname, url.port or (80 if url.scheme == "http" else 443), PRODUCT_VERSION)

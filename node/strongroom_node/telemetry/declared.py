@@ -75,7 +75,7 @@ DECLARED: Final = (
         (*_SYSTEM, "operation"),
     ),
     MetricDeclaration(
-        "connections.held_leases", "gauge", "Expired leases that wait for their external system", _SYSTEM
+        "connections.held_leases", "gauge", "Expired leases whose revocation is waiting for an external system", _SYSTEM
     ),
     MetricDeclaration(
         "connections.refused",
@@ -133,14 +133,12 @@ DECLARED: Final = (
         "listener.certificate.ends", "gauge", "Unix time at which a listener's certificate expires", ("listener",)
     ),
     MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to the log file"),
-    MetricDeclaration("mysql.log.bytes", "gauge", "Bytes of the log since the last full state, on the active node"),
-    MetricDeclaration(
-        "postgresql.log.bytes", "gauge", "Bytes of the log since the last full state, on the active node"
-    ),
+    MetricDeclaration("mysql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
+    MetricDeclaration("postgresql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
     MetricDeclaration("raft.apply", "counter", "Commands proposed on this node"),
     MetricDeclaration("raft.apply.refused", "counter", "Commands rejected without effect"),
     MetricDeclaration("raft.apply.undecided", "counter", "Commands with an unknown outcome"),
-    MetricDeclaration("raft.apply.waiting", "gauge", "Writes that wait to be proposed"),
+    MetricDeclaration("raft.apply.waiting", "gauge", "Writes waiting to be proposed"),
     MetricDeclaration("raft.apply.writes", "summary", "Writes batched into one command"),
     MetricDeclaration("raft.commitNumLogs", "gauge", "Entries applied in the latest batch"),
     MetricDeclaration("raft.commitTime", "summary", "Milliseconds from proposing a command to its acknowledgement"),
@@ -198,12 +196,12 @@ DECLARED: Final = (
     ),
     MetricDeclaration("raft_storage.stats.applied_index", "gauge", "Index of the last change applied"),
     MetricDeclaration("raft_storage.stats.commit_index", "gauge", "Index of the latest entry known to be committed"),
-    MetricDeclaration("raft_storage.stats.fsm_pending", "gauge", "Entries committed and not applied"),
-    MetricDeclaration("replication.fsm.last_remote_wal", "gauge", "The primary's last index that this secondary has"),
-    MetricDeclaration("replication.lag_seconds", "gauge", "Seconds by which this secondary is behind its primary"),
+    MetricDeclaration("raft_storage.stats.fsm_pending", "gauge", "Entries committed but not yet applied"),
     MetricDeclaration(
-        "replication.wal.last_dr_wal", "gauge", "The last index that this primary offers its secondaries"
+        "replication.fsm.last_remote_wal", "gauge", "Last index that this secondary has replicated from its primary"
     ),
+    MetricDeclaration("replication.lag_seconds", "gauge", "Seconds by which this secondary is behind its primary"),
+    MetricDeclaration("replication.wal.last_dr_wal", "gauge", "Last index available to this primary's secondaries"),
     MetricDeclaration(
         "route.{operation}.{mount}", "summary", "Milliseconds to handle a request, by operation and mount"
     ),

@@ -72,7 +72,9 @@ def test_tls_pki_path_requires_a_storage_with_a_path(tmp_path):
     file.write_text(
         'storage "inmem" {}\nlistener "tcp" { tls_pki_path = "pki/sign/node" tls_pki_names = ["a.example.com"] }'
     )
-    with pytest.raises(ConfigInvalid, match=r"listener 127.0.0.1:8200: tls_pki_path needs a storage that has a path"):
+    with pytest.raises(
+        ConfigInvalid, match=r"listener 127.0.0.1:8200: tls_pki_path requires a storage backend with a path"
+    ):
         load_server_plan(ServerOptions(config_paths=(str(file),)), {})
 
 

@@ -63,7 +63,7 @@ def test_data_is_unchanged_by_migration_through_every_storage(tmp_path, postgres
             address = f'cluster_addr = "https://127.0.0.1:{node.cluster_port}"\n'
             file.write_text(f"storage_source {source}\nstorage_destination {destination}\n{address}")
             digests.append(hash_source_records(file))
-            assert "Everything up to entry" in migrate([str(file)], {})
+            assert ", up to log index " in migrate([str(file)], {})
             with pytest.raises(MigrationFailed, match=r"not empty|in use"):
                 migrate([str(file)], {})
         file.write_text(f"storage_source {stanzas[-1]}\n{address}")

@@ -14,16 +14,16 @@ from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, fai
 from strongroom_node.server.plan import load_server_plan
 
 CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], str]]] = {
-    "machine": (machine.check_limits, "memory can be locked, and enough files can be open"),
-    "storage": (machine.check_storage, "its directory is usable"),
+    "machine": (machine.check_limits, "memory can be locked, and the open file limit is sufficient"),
+    "storage": (machine.check_storage, "the storage directory is usable"),
     "log": (machine.check_log_directories, "the log directories are writable"),
     "audit": (machine.check_audit_stanzas, "the files of audit stanzas are writable"),
     "listener": (network.check_listeners, "addresses are free, and certificates are valid"),
     "tls": (key_exchange.check_key_exchange, ""),
     "address": (network.check_addresses, "the advertised addresses are usable"),
     "member": (external.check_retry_join_targets, "the retry_join nodes are reachable"),
-    "database": (external.check_database, "it accepts connections, if the storage needs one"),
-    "seal": (external.check_seal, "it works"),
+    "database": (external.check_database, "the storage database, if any, accepts connections"),
+    "seal": (external.check_seal, "the seal can encrypt and decrypt"),
 }
 """Each check and its success message, keyed by the name that `-skip` takes."""
 

@@ -29,7 +29,7 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
     try:
         targets = build_join_targets(raft)
     except ConfigInvalid as error:
-        yield failure("member", str(error), "Correct the file in this message.")
+        yield failure("member", str(error), "Correct the file named in this message.")
         return
     for target in targets:
         address = target.api_address
@@ -54,7 +54,11 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
         risks = asyncio.run(_probe_database_servers(build_dialect(storage.settings)))
     except ClusterError as error:
         grants = f"deploy/{storage.type}/grants.sql"
-        yield failure("database", str(error), f"Start it, or correct the storage stanza. Its user needs {grants}.")
+        yield failure(
+            "database",
+            str(error),
+            f"Start the database, or correct the storage stanza. The database user needs the grants in {grants}.",
+        )
         return
     for risk in risks:
         yield warning("database", risk, "Change this database setting.")
@@ -80,7 +84,7 @@ def check_seal(config: ServerConfig) -> Iterator[Finding]:
     try:
         seal, _ = create_seals(config.seals, Metrics())
     except SealConfigInvalid as error:
-        yield failure("seal", str(error), "Correct its stanza.")
+        yield failure("seal", str(error), "Correct the seal stanza.")
         return
 
     async def check_health() -> SealHealth:
@@ -92,4 +96,4 @@ def check_seal(config: ServerConfig) -> Iterator[Finding]:
     except TimeoutError:
         seal_health = SealHealth(is_healthy=False, reason="timed out")
     if not seal_health.is_healthy:
-        yield failure("seal", f'"{seal.kind}" does not work: {seal_health.reason}', remedy)
+        yield failure("seal", f'"{seal.kind}" failed its health check: {seal_health.reason}', remedy)

@@ -38,18 +38,26 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
     try:
         check_memory_files()
     except OSError as error:
-        text = f"in-memory files, which clusters and workers need, do not work: {error.strerror}"
+        text = f"cannot create in-memory files, which clustering and workers require: {error.strerror}"
         yield failure("machine", text, "Mount /proc, and allow memfd_create in the seccomp filter.")
     if not config.disable_mlock:
         try:
             process_memory.require_lockable_memory()
         except process_memory.MemoryLockFailed as error:
             text = f"memory cannot be locked, so keys may be written to swap: {error}"
-            yield warning("machine", text, "LimitMEMLOCK=infinity in the unit, IPC_LOCK for a container, or no swap.")
+            yield warning(
+                "machine",
+                text,
+                "Set LimitMEMLOCK=infinity in the systemd unit, grant IPC_LOCK to the container, or disable swap.",
+            )
     file_limit = hardening.raise_file_limit() + hardening.FILES_RESERVED
     if file_limit < OPEN_FILES_MIN:
         text = f"the open file limit is only {file_limit}, and each client connection uses one file descriptor"
-        yield warning("machine", text, "LimitNOFILE=65536 in the unit, or `ulimit -n 65536` before the start.")
+        yield warning(
+            "machine",
+            text,
+            "Set LimitNOFILE=65536 in the systemd unit, or run `ulimit -n 65536` before starting the server.",
+        )
 
 
 def check_storage(config: ServerConfig) -> Iterator[Finding]:
@@ -62,8 +70,8 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         yield finding
         return
     if directory.is_dir() and (owner := directory.stat().st_uid) != os.geteuid():
-        text = f"{directory} belongs to user {owner}, and this command is run by {os.geteuid()}"
-        yield warning("storage", text, "Run it as the user of the server: other users have different permissions.")
+        text = f"{directory} is owned by UID {owner}, but this command runs as UID {os.geteuid()}"
+        yield warning("storage", text, "Run it as the server's user: other users have different permissions.")
     raft = None if config.storage is None else config.storage.raft
     if raft is not None and raft.node_id:
         try:
@@ -79,8 +87,8 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         text = f"{ancestor} is on a network file system ({file_system_type}), where the store can become corrupt"
         yield failure("storage", text, "Use a local disk. The cluster replicates the data.")
     elif file_system_type in {"tmpfs", "ramfs"}:
-        text = f"{ancestor} is in memory ({file_system_type}), and empty when the machine has been restarted"
-        yield warning("storage", text, "Use a disk.")
+        text = f"{ancestor} is in memory ({file_system_type}), so its data is lost on reboot"
+        yield warning("storage", text, "Use persistent storage.")
 
 
 def check_log_directories(config: ServerConfig) -> Iterator[Finding]:

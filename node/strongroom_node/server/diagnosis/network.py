@@ -71,14 +71,14 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     if listener.tls_pki_path:
         repair = "Start the server and unseal it: it requests a new one automatically."
     if not_after <= now:
-        yield failure(component, f"its certificate expired on {not_after:%Y-%m-%d}, so clients cannot connect", repair)
+        yield failure(component, f"the certificate expired on {not_after:%Y-%m-%d}, so clients cannot connect", repair)
     elif certificate.not_valid_before_utc > now:
-        text = f"its certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
+        text = f"the certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
         yield failure(component, text, "Check the clock of this machine: timedatectl")
     elif not_after <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
-        yield warning(component, f"its certificate expires on {not_after:%Y-%m-%d}", repair)
+        yield warning(component, f"the certificate expires on {not_after:%Y-%m-%d}", repair)
     if public_host and not is_valid_for_host(certificate, public_host):
-        text = f"its certificate does not name {public_host}, where api_addr sends clients"
+        text = f"the certificate is not valid for {public_host}, the host in api_addr"
         yield warning(component, text, "Issue a certificate for that name, or change api_addr.")
 
 
@@ -120,7 +120,7 @@ def check_addresses(config: ServerConfig) -> Iterator[Finding]:
     if not is_standalone:
         yield from _check_cluster_port(config)
     if config.api_addr.startswith("http://") and has_tls:
-        yield warning("address", "api_addr begins with http, and the listener has TLS", "Change the scheme to https.")
+        yield warning("address", "api_addr uses http, but the listener has TLS enabled", "Change the scheme to https.")
 
 
 def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
@@ -138,11 +138,11 @@ def _check_cluster_port(config: ServerConfig) -> Iterator[Finding]:
         text = f"the listener's cluster_address is its API address, {first_listener.address}"
         yield failure("address", text, f"Remove cluster_address, or give it another port, such as {port + 1}.")
     elif advertised_port != port and advertised_port in api_ports:
-        text = f"cluster_addr names port {advertised_port}, which is the API port; the cluster port is {port}"
+        text = f"cluster_addr advertises port {advertised_port}, which is the API port; the cluster port is {port}"
         address = extract_dial_address(config.cluster_addr).rpartition(":")[0]
         yield warning("address", text, f'Set cluster_addr = "https://{address}:{port}".')
     elif advertised_port != port:
-        text = f"cluster_addr sends other nodes to port {advertised_port}, but this node listens on {port}"
+        text = f"cluster_addr advertises port {advertised_port}, but this node listens on {port}"
         setting = f'cluster_address = "{host}:{advertised_port}"'
         repair = f"Unless that port is forwarded, set {setting} in the listener."
         yield warning("address", text, repair)

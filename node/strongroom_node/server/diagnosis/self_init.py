@@ -18,5 +18,5 @@ def check_initialize(config: ServerConfig, environ: Mapping[str, str]) -> Findin
         return failure("initialize", str(error), "Correct it, or remove the stanzas if the cluster is initialized.")
     targets = build_join_targets(config.storage.raft if config.storage is not None else None)
     if any(target.discovery for target in targets):
-        return warning("initialize", f"this node can only join: {DISCOVERY_REASON}")
-    return Finding("initialize", FindingStatus.SUCCESS, "its variables and files exist")
+        return warning("initialize", f"this node can join a cluster but not initialize one: {DISCOVERY_REASON}")
+    return Finding("initialize", FindingStatus.SUCCESS, "all referenced environment variables and files exist")

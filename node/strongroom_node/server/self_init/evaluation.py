@@ -110,7 +110,7 @@ class ValueEvaluator:
         for step in source.parameters.get("field_selector", ()):
             is_index = isinstance(value, list) and step in range(len(value))
             if not is_index and not (isinstance(value, dict) and step in value):
-                raise ValueError(f'the {source.kind} "{name}" has no field "{step}" there')
+                raise ValueError(f'the {source.kind} "{name}" has no field "{step}" at this position of field_selector')
             value = value[step]
         return value
 

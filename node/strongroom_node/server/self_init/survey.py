@@ -37,7 +37,9 @@ async def _request_report(target: JoinTarget) -> NodeReport | str:
         if status.get("initialized") is not False:
             return NodeReport(NodeState.MEMBER)
         if REPORT_FIELD not in status:
-            return "it has no initialize stanza or an older version, so an operator could initialize it at any time"
+            return (
+                "it has no initialize stanza or runs an older version, so an operator could initialize it at any time"
+            )
         return msgspec.convert(status[REPORT_FIELD], NodeReport)
     except (JoinUnavailable, msgspec.ValidationError) as error:
         return str(error)

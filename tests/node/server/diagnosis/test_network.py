@@ -28,7 +28,7 @@ def test_cluster_addr_with_another_port_than_the_listener_is_reported(cluster_ad
     if ports is None:
         assert texts == []
     else:
-        assert texts == [f"cluster_addr sends other nodes to port {ports[0]}, but this node listens on {ports[1]}"]
+        assert texts == [f"cluster_addr advertises port {ports[0]}, but this node listens on {ports[1]}"]
 
 
 @pytest.mark.parametrize(
