@@ -133,7 +133,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     secrets = LeasedSecrets(mounts, router, node.hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_held)
-    expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.request_round)
+    expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
     list_auth = partial(plugins.list_names, "auth")

@@ -48,7 +48,7 @@ class NamespaceLinks(Protocol):
     namespace: Namespace
     scope: Scope
     child_names: StorageView
-    request_round: Callable[[], None] | None
+    schedule_expiration: Callable[[], None] | None
     """Schedules a round of expiration; None for root, which has a loop of its own."""
 
     @property

@@ -48,9 +48,9 @@ class ExpirationWorker:
         index: LeaseIndex,
         tasks: TaskRunner,
         now: Callable[[], float],
-        request_round: Callable[[], None] | None = None,
+        schedule_expiration: Callable[[], None] | None = None,
     ) -> None:
-        """Construct the worker. A namespace without a loop of its own passes `request_round`."""
+        """Construct the worker. A namespace without a loop of its own passes `schedule_expiration`."""
         self._leases = leases
         self._tokens = tokens
         self._index = index
@@ -62,7 +62,7 @@ class ExpirationWorker:
         self._sleeps_until = float("-inf")
         self._earliest_due = float("inf")
         self._pending_tidies: dict[str, None] = {}
-        self.wake = request_round or self._wake.set
+        self.wake = schedule_expiration or self._wake.set
         """Starts a round."""
 
     async def run(self) -> None:

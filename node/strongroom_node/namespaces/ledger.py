@@ -65,7 +65,7 @@ class LedgerEntry(msgspec.Struct, frozen=True, array_like=True):
 class DueWork(NamedTuple):
     """An entry of the due index."""
 
-    at: float
+    due_time: float
     namespace_id: str
     kind: WorkKind
     key: str

@@ -35,7 +35,7 @@ class TreeLinks:
         self.scope = tree.store.create_scope(self.namespace.id)
         self.child_names = tree.store.get_child_names(self.namespace.id)
         self.descendants = Descendants(tree, lineage)
-        self.request_round: Callable[[], None] | None = (
+        self.schedule_expiration: Callable[[], None] | None = (
             None if self.namespace.is_root else partial(tree.scheduler.request_visit, self.namespace.id)
         )
 

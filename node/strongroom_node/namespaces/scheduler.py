@@ -96,8 +96,8 @@ class NamespaceScheduler:
         with self._store.transaction() as tx:  # sees an entry whose commit is still in flight
             due_entries = self._ledger.list_due(tx, limit)
         for work in due_entries:
-            if work.at > self._now():
-                return work.at
+            if work.due_time > self._now():
+                return work.due_time
             if len(self._running_visits) < VISITS_MAX and self._start_visit(work):
                 await self._tree.node.lease_pacer.wait_for_slot()
         # The end of a visit wakes the scheduler. More may be due before that, if the list was truncated.

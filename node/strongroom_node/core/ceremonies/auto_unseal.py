@@ -40,12 +40,12 @@ class AutoUnsealFailure:
     """Why auto-unseal has not succeeded yet. Times come from the injected clock."""
 
     reason: str
-    since: float
-    next_attempt: float
+    start_time: float
+    next_attempt_time: float
 
     def build_status_fields(self, now: float) -> dict[str, Any]:
         """Return the fields for the seal status, which is unauthenticated."""
-        return {"reason": self.reason, "retry_seconds": max(math.ceil(self.next_attempt - now), 0)}
+        return {"reason": self.reason, "retry_seconds": max(math.ceil(self.next_attempt_time - now), 0)}
 
 
 class AutoUnsealer:
@@ -150,8 +150,8 @@ class AutoUnsealer:
 
     def _record_failure(self, error: Exception, delay: float) -> None:
         now = self._clock()
-        since = now if self.failure is None else self.failure.since
-        self.failure = AutoUnsealFailure(str(error), since, now + delay)
+        start_time = now if self.failure is None else self.failure.start_time
+        self.failure = AutoUnsealFailure(str(error), start_time, now + delay)
         seal = self._key_store.seal
         fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": delay}
         if isinstance(error, SealUnavailable):

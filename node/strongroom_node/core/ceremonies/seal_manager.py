@@ -146,7 +146,7 @@ class SealManager:
         """Return how long the auto-unseal seal has been known to be unhealthy; 0 if it is healthy."""
         failure = self.auto_unsealer.failure
         if self.is_sealed and failure is not None:
-            return self._clock() - failure.since
+            return self._clock() - failure.start_time
         return self.health_monitor.unreachable_seconds
 
     async def maintain_seal(self) -> None:
