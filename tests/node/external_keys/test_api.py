@@ -27,7 +27,7 @@ async def test_patch_keeps_credentials_and_read_redacts_them(node):
         ({"token": ""}, "missing required parameter 'token'"),
         ({"token": "a\nb"}, "printable ASCII"),
         ({"tls_ca_cert": "ca.pem"}, "invalid keys: tls_ca_cert"),
-        ({"address": "unix:///agent.sock"}, "address is not an HTTP URL"),
+        ({"address": "unix:///agent.sock"}, "address is not a valid HTTP"),
         ({"mount_path": "a/../sys"}, "mount_path"),
         ({"address": "https://127.0.0.1:1", "tls_ca_cert_bytes": "x"}, "not valid PEM"),
     ],

@@ -60,7 +60,7 @@ def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
 
 def test_rsa_key_with_composite_factors_loads_but_fails_validation():
     key = load_private_key(keys.composite_key())
-    with pytest.raises(ValueError, match="are inconsistent"):
+    with pytest.raises(ValueError, match="the private key does not match its public key"):
         validate_private_key(key)
     validate_private_key(keys.rsa_key())
 

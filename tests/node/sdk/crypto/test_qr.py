@@ -43,7 +43,7 @@ def test_png_has_the_requested_size_and_a_centered_code():
 
 
 def test_text_length_and_image_size_are_limited():
-    with pytest.raises(qr.QRCapacityExceeded, match="holds 666 bytes"):
+    with pytest.raises(qr.QRCapacityExceeded, match=r"too long for a QR code: .* limit 666"):
         qr.encode("x" * 667)
     for size in (-1, 1, 28, qr.PIXELS_MAX + 1):
         with pytest.raises(qr.QRCapacityExceeded, match="between 29 and 2048"):

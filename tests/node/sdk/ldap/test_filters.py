@@ -78,7 +78,7 @@ def test_template_escapes_its_values_and_rejects_unknown_fields():
     values = {"UserDN": "cn=a,dc=b", "Username": "a*)(cn=*"}
     assert fill("({{.UserDN}}|{{- .Username -}})", values) == "(cn\\3da\\2cdc\\3db|a\\2a\\29\\28cn\\3d\\2a)"
     for wrong in ("({{.Password}})", "({{if .Username}}x)", "({{upper .Username}})", "{{range 100000}}{{end}}"):
-        with pytest.raises(FilterInvalid, match="may use UserDN, Username only"):
+        with pytest.raises(FilterInvalid, match="the available fields are UserDN, Username"):
             fill(wrong, values)
 
 

@@ -73,7 +73,7 @@ def test_uuid_and_random_are_unique_and_well_formed():
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("{{ .Rolename }}", r"no field \.Rolename; it has \.DisplayName, \.RoleName, \.Type"),
+        ("{{ .Rolename }}", r"no field \.Rolename; available fields: \.DisplayName, \.RoleName, \.Type"),
         ("{{ range .Type }}{{ end }}", "range can't iterate"),
         ("{{ range 1000000 }}{{ end }}", "more than 20,000 steps"),
         ('{{ range 101 }}{{ $t := timestamp "2006" }}{{ end }}', "more than 100 functions"),
@@ -96,7 +96,7 @@ def test_uuid_and_random_are_unique_and_well_formed():
         ("{{ slice .Type 0 4 }}", "indexes within its bounds"),
         ("{{ (random 5 }}", "unclosed left paren"),
         ("{{ | random 5 }}", 'unexpected "\\|" in command'),
-        ("{{ random }}", "random of the username template takes a number"),
+        ("{{ random }}", "random in the username template takes a number"),
         ("{{ truncate 0 .Type }}", "max length must be > 0 but was 0"),
         ('{{ "zz" | decode_hex }}', "invalid argument for decode_hex"),
         ('{{ printf "%s" }}', "each with a matching argument"),

@@ -127,14 +127,14 @@ def break_seal(installation):
         (expire_certificate, "failure", "listener", "the certificate expired on", "SIGHUP"),
         (expire_certificate_soon, "warning", "listener", "the certificate expires on", "SIGHUP"),
         (postdate_certificate, "failure", "listener", "the certificate is not valid before", "clock"),
-        (issue_for_another_name, "warning", "listener", "does not name localhost", "api_addr"),
+        (issue_for_another_name, "warning", "listener", "is not valid for localhost", "api_addr"),
         (mismatch_key, "failure", "listener", "does not match the certificate", "certificate and key"),
         (put_file_in_place_of_directory, "failure", "storage", "is a file, not a directory", "another path"),
         (use_data_of_another_node, "failure", "storage", 'has the data of the node "one"', "another node"),
         (advertise_wildcard_address, "warning", "address", "which clients cannot connect to", "Set api_addr"),
         (use_missing_log_directory, "failure", "log", "nowhere does not exist", "install -d"),
         (join_unreachable_member, "warning", "member", "Connection refused", "Start that node"),
-        (break_seal, "failure", "seal", '"transit" does not work', "its KMS"),
+        (break_seal, "failure", "seal", '"transit" failed its health check', "its KMS"),
     ],
 )
 def test_injected_fault_is_reported_with_its_remedy(installation, inject_fault, status, about, text, repair):
