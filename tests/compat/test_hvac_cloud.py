@@ -104,7 +104,7 @@ def test_hvac_configures_aws_auth_and_logs_in(
     auth = client.auth.aws.iam_login(header_value="vault.test", **keys)["auth"]
     assert (auth["metadata"]["account_id"], auth["lease_duration"]) == ("123456789012", 600)
     assert client.auth.token.renew_self()["auth"]["lease_duration"] == 600
-    with pytest.raises(errors.InvalidRequest, match="another server"):
+    with pytest.raises(errors.InvalidRequest, match="header: the value does not match"):
         open_client(None).auth.aws.iam_login(header_value="other.test", **keys)
     with pytest.raises(errors.Forbidden):
         open_client(None).auth.aws.iam_login(header_value="vault.test", **{**keys, "secret_key": "x"})

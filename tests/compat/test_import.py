@@ -150,7 +150,7 @@ class TestOpenBao(ImportSuite):
         history["versions"][0]["data"] = '{"k": "other"}'
         target.post("sys/import/secret/secret/a", history=history)
         report = Importer(source, target, tmp_path).run("-yes", code=1)
-        assert list_paths(report, "problems") == {"secret/a": "the metadata is equal, but the values are not"}
+        assert list_paths(report, "problems") == {"secret/a": "the metadata matches, but the values differ"}
 
     def test_each_skipped_item_is_reported_on_its_own_line(self, source, target, tmp_path):
         for name in ("config", "data/config"):

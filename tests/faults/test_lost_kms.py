@@ -77,7 +77,7 @@ def reload(cluster, node):
 def change_seal(cluster, node, *flags):
     nonce = json.loads(run_cli(cluster, node, "change-seal", "-init", "-format=json", *flags).stdout)["nonce"]
     result = [run_cli(cluster, node, "change-seal", f"-nonce={nonce}", key) for key in cluster.shares][-1]
-    assert "Success! The seal is changed." in result.stdout
+    assert "Success! The seal was changed." in result.stdout
     return result.stderr
 
 
@@ -94,7 +94,7 @@ def test_seal_change_after_a_lost_kms_unseals_every_node_and_a_restored_snapshot
     reload(cluster, leader)
     reload(cluster, first)
     assert (
-        f"{second.address}: its seal does not unwrap"
+        f"{second.address}: the configured seal cannot unwrap"
         in run_cli(cluster, first, "change-seal", "-init", status=2).stderr
     )
     reload(cluster, second)

@@ -107,7 +107,7 @@ def test_raft_nodes_wait_for_all_peers_before_they_initialize_a_cluster(cluster)
     cluster.start(third)
     cluster.pause(third)
     start_together(cluster, [first, second])
-    wait_for_reason(cluster, first, f"a cluster may already exist on {third.address}: no response in time")
+    wait_for_reason(cluster, first, f"a cluster may already exist on {third.address}: the request timed out")
     cluster.resume(third)
     require_one_cluster(cluster)
 

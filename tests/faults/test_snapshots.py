@@ -107,7 +107,8 @@ def test_watch_on_any_node_returns_after_a_write_restore_or_step_down(cluster: K
     ((restored,),) = (pending["changed"].values() for pending in read_results([watch(leader, None)]))
     waiting = [watch(leader, restored)]
     assert leader.request("PUT", "sys/step-down").status == 204
-    assert read_results(waiting) == [{"changed": {}, "refused": {}, "ended": "this node is no longer active; retry"}]
+    reason = "this node is no longer the active node; retry"
+    assert read_results(waiting) == [{"changed": {}, "refused": {}, "ended": reason}]
 
 
 def test_standby_redirects_a_restore_to_the_active_node(cluster: KVCluster) -> None:
@@ -489,7 +490,7 @@ def test_cli_saves_inspects_and_restores_a_snapshot(cluster: KVCluster, tmp_path
     leader.put("cli", value="later")
     restored = run_cli(standby, "operator", "raft", "snapshot", "restore", path)  # redirected to the active node
     assert restored.returncode == 0
-    assert restored.stderr.startswith("Success! The snapshot of ")
+    assert restored.stderr.startswith("Success! The snapshot taken at ")
     assert standby.get("cli") == {"value": "saved"}
     # If the server dies during a save, no file is left.
     with running_kv_cluster(tmp_path / "dies", 1) as nodes:

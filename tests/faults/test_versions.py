@@ -85,7 +85,9 @@ def test_mixed_version_cluster_restores_snapshots_and_rejects_old_nodes_after_th
     late = cluster.add()
     cluster.binary = released
     cluster.start(late)
-    cluster.wait(lambda: "of an older version than the cluster" in late.log, "an older node is told why it is refused")
+    cluster.wait(
+        lambda: "runs an older version than the cluster" in late.log, "an older node is told why it is refused"
+    )
     cluster.stop(late)
     with pytest.raises(ServerDidNotStart, match="MembersInvalid"):
         restart_with(cluster, cluster["n0"], released)

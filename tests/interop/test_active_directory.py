@@ -122,7 +122,7 @@ async def test_bindpass_written_after_a_reset_is_used_once_the_rotated_password_
 async def test_url_change_is_accepted_only_after_the_rotated_password_stops_working(node, unit):
     await node.request("update", "ldap/rotate-root")
     servers = {"url": "ldaps://127.0.0.1,ldaps://127.0.0.1:1"}
-    assert "still works" in str(await node.expect_error("update", "ldap/config", **servers, bindpass=PASSWORD))
+    assert "is still valid" in str(await node.expect_error("update", "ldap/config", **servers, bindpass=PASSWORD))
     await reset_password(unit, "vault")
     await reset_password(unit, "vault")
     await node.request("update", "ldap/config", **servers, bindpass=RESET_PASSWORD)

@@ -160,7 +160,7 @@ def test_namespace_selector_error_names_the_missing_permission(mount, cluster, n
     status, response = mount.log_in(jwt, "selected")
     assert (status, response["errors"]) == (
         502,
-        ["the Kubernetes API denies `get` on namespaces to token_reviewer_jwt"],
+        ["the Kubernetes API denied `get` on namespaces to token_reviewer_jwt"],
     )
     cluster.grant(namespace, "reviewer", "get", "namespaces")
     assert (mount.log_in(jwt, "selected")[0], mount.log_in(jwt, "other")[0]) == (200, 403)
@@ -177,7 +177,7 @@ async def test_registration_labels_its_pod(cluster, namespace, tmp_path, labels)
     settings = {"namespace": namespace, "pod_name": "vault-0"}
     registration = kubernetes.make(settings, ServiceEndpoint("vault-0", 8200, "1.21.0+strongroom.1"), environ, tmp_path)
     active = ServiceState(is_active=True, is_sealed=False, is_initialized=True)
-    with pytest.raises(PublishFailed, match="may not patch its pod"):
+    with pytest.raises(PublishFailed, match="not allowed to patch this pod"):
         await registration.publish(active)
     cluster.grant(namespace, "vault", "patch", "pods")
     await registration.publish(active)

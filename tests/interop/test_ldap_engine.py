@@ -71,7 +71,7 @@ def test_terraform_changes_the_url_only_together_with_the_bind_password(dev_serv
     terraform.variables = {"port": 1, "password_version": 1}
     terraform.apply()
     terraform.variables["port"] = 2
-    with pytest.raises(AssertionError, match="provide bindpass too"):
+    with pytest.raises(AssertionError, match="provide bindpass again"):
         terraform.apply()
     terraform.variables["password_version"] = 2
     terraform.apply()

@@ -225,9 +225,9 @@ def test_plugin_of_a_deposed_leader_cannot_write(cluster, tmp_path):
 @pytest.mark.parametrize(
     ("name", "script", "error"),
     [
-        ("hanging", "exec sleep 600", "it did not start within 30 s"),
-        ("flooding", "exec yes flood >&2", "it did not start within 30 s"),
-        ("garbage", "exec cat /dev/urandom", "is not the handshake of a Vault plugin"),
+        ("hanging", "exec sleep 600", "the process did not start within 30 s"),
+        ("flooding", "exec yes flood >&2", "the process did not start within 30 s"),
+        ("garbage", "exec cat /dev/urandom", "is not a Vault plugin handshake"),
         ("modified", "", "checksums did not match"),
     ],
 )

@@ -96,7 +96,7 @@ def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(
         archive[archive.rindex(b"sys/token/") + 30] ^= 1
         (tmp_path / "truncated").write_bytes(snapshot[:-100])
         (tmp_path / "flipped").write_bytes(gzip.compress(archive, 1))
-        cases += [(f"-from-snapshot={tmp_path}/{name}", keys[:2], "damaged") for name in ("truncated", "flipped")]
+        cases += [(f"-from-snapshot={tmp_path}/{name}", keys[:2], "corrupt") for name in ("truncated", "flipped")]
 
     def read_source():
         return {path: path.read_bytes() for name in ("backup.snap", "files/**/_*") for path in directory.glob(name)}

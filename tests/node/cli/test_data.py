@@ -145,7 +145,7 @@ def test_write_fails_on_an_unfollowed_redirect(strongroom, vault: FakeVault, fla
     vault.add_response("PUT", "kv/a", status=307, Location="/v1/kv/a")
     outcome = strongroom("write", *flags, "kv/a", "b=c")
     assert (outcome.code, outcome.out) == (2, "")
-    assert "nothing was done" in outcome.err
+    assert "the request was not processed" in outcome.err
 
 
 def test_write_prints_the_auth_response(strongroom, vault: FakeVault) -> None:
@@ -309,7 +309,7 @@ def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: F
         ("Vault is sealed", '"vault operator unseal"'),
         ("this node cannot reach a majority of the cluster and cannot serve requests", '"vault status -address='),
         ("no active Vault instance found", '"vault status -address='),
-        ("no node is active that could restore a snapshot; nothing was done", '"vault status -address='),
+        ("no node is active to restore the snapshot; nothing was changed", '"vault status -address='),
         ("no space left on the cluster's disks for writes; nothing was written", ""),
     ],
 )

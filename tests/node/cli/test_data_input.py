@@ -91,7 +91,7 @@ def test_non_utf8_argument_is_rejected(strongroom, vault: FakeVault) -> None:
     ):
         outcome = strongroom(*words)
         assert (outcome.code, outcome.out) == (1, "")
-        assert outcome.err.startswith('The value of "k" is not UTF-8 and would be changed, so nothing was sent.')
+        assert outcome.err.startswith('The value of "k" is not UTF-8, so the request was not sent.')
     assert {request.method for request in vault.requests} == {"GET"}
 
 

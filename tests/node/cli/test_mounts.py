@@ -242,7 +242,7 @@ def test_wrapped_response_is_not_treated_as_empty(strongroom, vault: FakeVault, 
     vault.add_response("GET", path, {"request_id": "", "data": None, "wrap_info": {"token": "hvs.w", "ttl": 300}})
     outcome = strongroom(*words, VAULT_WRAP_TTL="5m")
     assert (outcome.code, outcome.out) == (2, "")
-    assert outcome.err.startswith("The response was wrapped, as -wrap-ttl or VAULT_WRAP_TTL requests")
+    assert outcome.err.startswith("The response was wrapped because -wrap-ttl or VAULT_WRAP_TTL is set")
 
 
 @pytest.mark.integration

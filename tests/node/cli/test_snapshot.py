@@ -183,7 +183,7 @@ def test_stalled_download_is_reported_as_a_timeout(strongroom, tmp_path: Path) -
     path = str(tmp_path / "a.snap")
     with serve_once(CHUNKED + encode_chunk(ARCHIVE[:1000]), hangs_up=False) as address:
         outcome = strongroom(*SNAPSHOT, "save", f"-address={address}", path, VAULT_CLIENT_TIMEOUT="200ms")
-    assert "VAULT_CLIENT_TIMEOUT allows more" in outcome.err
+    assert "increase VAULT_CLIENT_TIMEOUT" in outcome.err
 
 
 def test_save_accepts_chunked_and_close_delimited_responses(strongroom, tmp_path: Path) -> None:

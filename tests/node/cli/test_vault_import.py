@@ -209,7 +209,7 @@ async def test_a_redirect_to_the_other_server_is_not_followed(strongroom, source
     server, other = (source, target) if redirecting == "source" else (target, source)
     server.script("sys/mounts", respond(307, Location=f"{other.address}/v1/sys/mounts"))
     code, text = await strongroom()
-    assert (code, "this redirect was not followed" in text) == (1, True)
+    assert (code, "was not followed" in text.partition("the redirect to ")[2]) == (1, True)
 
 
 async def test_no_token_is_sent_if_both_addresses_lead_to_one_cluster(strongroom, source, target):
@@ -393,5 +393,5 @@ async def test_from_tls_flags_configure_the_connection_to_the_source(strongroom,
         flags = [f"-from={server.address.replace('http', 'https')}", "-from-tls-server-name=old.example"]
         flags += [f"-from-client-cert={tmp_path}/cert", f"-from-client-key={tmp_path}/key"]
         code, text = await strongroom(*flags, VAULT_SKIP_VERIFY="true", VAULT_CACERT=f"{tmp_path}/ca")
-        assert (code, "to trust one: -from-ca-cert=FILE" in text, server.requests) == (1, True, [])
+        assert (code, "; set -from-ca-cert=FILE" in text, server.requests) == (1, True, [])
         assert (await strongroom(*flags, f"-from-ca-cert={tmp_path}/ca"))[0] == 2

@@ -292,7 +292,7 @@ async def test_merging_entities_with_conflicting_secrets_requires_force(node, mf
     await node.request("update", "identity/mfa/method/totp/admin-generate", method_id=method, entity_id=bob)
     merge_body = {"from_entity_ids": [bob], "to_entity_id": ann}
     error = await node.expect_error("update", "identity/entity/merge", **merge_body)
-    assert "'force' keeps" in error.messages[0]
+    assert "set 'force' to keep" in error.messages[0]
     await node.request("update", "identity/entity/merge", force=True, **merge_body)
     assert (await log_in_with_header(node, f"phone:{authenticator.passcode(steps=1)}")).entity_id == ann
 

@@ -265,7 +265,7 @@ async def test_role_rate_limit_requires_an_auth_method_with_roles(node):
     await node.request("update", "sys/auth/up", type="userpass")
     for path in ("auth/up", "secret", ""):
         error = await node.expect_error("update", "sys/quotas/rate-limit/q", rate=1, path=path, role="x")
-        assert "'role' needs" in error.messages[0]
+        assert "'role' requires" in error.messages[0]
 
 
 async def test_unknown_namespace_is_not_found(node):

@@ -16,7 +16,7 @@ async def test_patch_keeps_credentials_and_read_redacts_them(node):
     await node.request("patch", f"{CONFIGS}/r", namespace=None, mount_path="t")
     data = (await node.request("read", f"{CONFIGS}/r")).data
     assert data == REMOTE | {"token": "(redacted)", "tls_client_key_bytes": "(redacted)", "mount_path": "t"}
-    assert "not a credential" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", data))
+    assert "is a placeholder" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", data))
 
 
 @pytest.mark.parametrize(
@@ -92,14 +92,14 @@ async def test_api_cannot_name_a_pkcs11_library_by_path(node, tmp_path):
 async def test_patch_cannot_send_the_stored_token_to_another_address(node):
     await node.request("update", f"{CONFIGS}/r", "root", REMOTE)
     other = {"address": "http://127.0.0.1:2"}
-    assert "credentials again: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", other))
+    assert "verification changes: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", other))
     await node.request("patch", f"{CONFIGS}/r", "root", other, token="new")
 
 
 @pytest.mark.parametrize("change", [{"tls_skip_verify": True}, {"tls_server_name": "a"}, {"tls_ca_cert_bytes": "a"}])
 async def test_patch_cannot_change_the_verification_of_the_server_that_receives_the_stored_token(node, change):
     await node.request("update", f"{CONFIGS}/r", "root", REMOTE)
-    assert "credentials again: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", change))
+    assert "verification changes: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", change))
 
 
 async def test_node_that_lacks_the_library_reports_the_connection_as_failed(node):

@@ -55,4 +55,6 @@ async def test_importing_an_external_key_that_matches_a_local_issuer_is_rejected
     pair = {"private_key": encode_private_key(key), "public_key": encode_public_key(key.public_key())}
     await node.request("update", "ssh/config/ca", **pair)
     reference = await hsm.register(node, "ca", key, ["ssh"])
-    assert "delete it first" in str(await node.expect_error("update", "ssh/issuers/import", external_key_ref=reference))
+    assert "delete that issuer first" in str(
+        await node.expect_error("update", "ssh/issuers/import", external_key_ref=reference)
+    )

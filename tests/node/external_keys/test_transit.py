@@ -138,7 +138,7 @@ async def test_unsupported_options_and_operations_for_external_keys_are_rejected
         ("update", "keys/e/csr", {}, "does not support signing"),
         ("update", "sign/e", {}, "is symmetric"),
         ("update", "encrypt/e", {"plaintext": "", "padding_scheme": "pkcs1v15"}, "padding_scheme"),
-        ("read", "export/encryption-key/e", {}, "never leaves"),
+        ("read", "export/encryption-key/e", {}, "cannot be exported from its HSM or KMS"),
         ("read", "byok-export/rsa/e", {}, "not exportable"),
     ):
         error = await node.expect_error(operation, f"app/{path}", **fields)

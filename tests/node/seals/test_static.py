@@ -108,4 +108,4 @@ def test_value_that_may_be_a_mistyped_key_gets_a_hint_and_is_not_echoed(value, a
 def test_path_with_the_length_of_a_key_gets_a_warning():
     seal = SealConfig("static", settings={"current_key": "/etc/strongroom/keys/my-seal.key"})
     (notice,) = collect_notices(ServerConfig(seals=(seal,)), {})
-    assert "current_key looks like a path, but its text is used as the key" in str(notice)
+    assert "current_key looks like a path, but is used as a literal key" in str(notice)

@@ -34,7 +34,7 @@ async def test_a_wrong_expired_revoked_or_reused_token_is_rejected(pair, monkeyp
     await assert_rejected(pair, "enable", west, wrong_secret, "token is invalid")
     await assert_rejected(pair, "enable", west, revoked, "was revoked")
     await assert_rejected(pair, "enable", west, token, "must be an http", primary_api_addr="east:8200")
-    await assert_rejected(pair, "enable", west, token, "must hold PEM", ca_file=__file__)
+    await assert_rejected(pair, "enable", west, token, "must contain PEM", ca_file=__file__)
     await assert_rejected(pair, "enable", west, token, "not a file on the active node", ca_file="missing.pem")
     with monkeypatch.context() as later:
         now = east.core.now()

@@ -97,7 +97,7 @@ async def test_link_command_needs_confirmation_and_a_token_and_frees_the_seconda
     assert (await cli("replication status -field=mode")).out == "disabled"
     await pair.west.request("update", "sys/mounts/precious", type="kv")
     rejected = await cli(f"{link} -yes", **own_token)
-    assert (rejected.code, "precious" in rejected.err, "Use -force" in rejected.err) == (2, True, True)
+    assert (rejected.code, "precious" in rejected.err, "add -force" in rejected.err) == (2, True, True)
     linked = await cli(f"{link} -yes -force -format=json", **own_token)
     assert (linked.code, linked.json["state"], linked.json["copies"]) == (0, "stream-wals", 1)
     assert re.search(r"\nwest +http://\S+ +connected", (await cli("replication status")).out)
@@ -121,8 +121,8 @@ async def test_switchover_demotes_only_if_the_secondary_can_take_over_and_can_be
         ("replication switchover -secondary=$EAST/ -yes", {}, "are the same"),
         ("replication switchover -address=$WEST -secondary=$EAST -yes", {}, "is not the primary"),
         (f"{switchover} -yes", {"VAULT_TOKEN": "hvs.unknown"}, "checking the token"),
-        ("replication promote -address=$WEST -yes", {}, "Use -force"),
-        (switchover, {}, "repeat the command with -yes"),
+        ("replication promote -address=$WEST -yes", {}, "add -force"),
+        (switchover, {}, "run the command again with -yes"),
     ):
         result = await cli(line, **variables)
         assert (result.code > 0, message in result.out + result.err) == (True, True), result

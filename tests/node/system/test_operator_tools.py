@@ -105,7 +105,7 @@ def test_revoke_owner_prints_its_plan_and_revokes_only_with_the_yes_flag(cluster
     denied = cluster.root(cluster.leader(), "POST", "auth/token/create", {"policies": ["denied"]}).body["auth"]
     code, text = strongroom("lease", "revoke-owner", "-yes", owner["id"], token=denied["client_token"])
     assert (code, "Skipped 3 leases" in text, "Success" in text) == (2, True, False)
-    assert strongroom("lease", "owners", token=denied["client_token"])[1].startswith("There are no leases that")
+    assert strongroom("lease", "owners", token=denied["client_token"])[1].startswith("No leases are visible")
     assert strongroom("lease", "revoke-owner", "-yes", owner["id"])[0] == 0
     assert "invalid token" in strongroom("kv", "find", "api", token=tokens[0])[1]
     assert "leaky" not in strongroom("lease", "owners")[1]

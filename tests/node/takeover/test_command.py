@@ -88,7 +88,7 @@ def test_text_report_groups_omissions_and_names_the_next_steps(command, storage,
     assert code == 2
     assert "Omitted (23):\n  unrecognized storage record:\n    unknown/00\n" in out
     assert "    unknown/19\n    ... and 3 more" in out
-    assert re.search(rf"MB for the new storage in {tmp_path}/data, where .*B are free\n.*without consent \(22\)", out)
+    assert re.search(rf"MB for the new storage in {tmp_path}/data, where .*B are free\n.*remaining ones \(22\)", out)
     code, out, _ = command("-yes", *(f"-omit=unknown/{number:02}" for number in range(23)))
     assert (code, "Unseal it with 2 of the old unseal keys" in out, "sys/takeover/activate" in out) == (0, True, True)
 
@@ -106,13 +106,13 @@ def test_omit_file_may_be_pasted_from_the_report_on_windows(command, storage, tm
         storage.put(f"unknown/{name}", {})
     (tmp_path / "consents").write_bytes("    unknown/a\r\n\r\nunknown/b \r\nunknown/c \r\n".encode(encoding))
     code, _, err = command("-yes", f"-omit-file={tmp_path}/consents")
-    assert (code, err.endswith("-omit:\n  unknown/c\n"), '"unknown/c " matches no' in err) == (1, True, True)
+    assert (code, err.endswith("-omit:\n  unknown/c\n"), '"unknown/c " does not match' in err) == (1, True, True)
 
 
 def test_unreadable_source_file_is_rejected_or_needs_consent(command, storage, tmp_path):
     old = write_files(storage, tmp_path / "files")
     (tmp_path / "files/_empty").touch()
-    assert command("-yes", old=old)[2].endswith("need consent with -omit:\n  empty\n")
+    assert command("-yes", old=old)[2].endswith("be accepted with -omit:\n  empty\n")
     (tmp_path / "files/_empty").write_text('{"Value":"AAA')
     assert "_empty: a record is not valid JSON" in command(old=old)[2]
     (tmp_path / "files/_empty").unlink()

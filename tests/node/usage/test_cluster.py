@@ -146,12 +146,12 @@ def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
         (("usage", "requests", "-interval=day"), 0, "T00:00:00Z"),
         (("usage", "growth", "-daily"), 0, "Entities"),
         (("usage", "growth"), 0, "secret/"),
-        (("usage", "stale", "secret/"), 0, "No secret"),
+        (("usage", "stale", "secret/"), 0, "No stale secrets"),
         (("policy", "who", "read", PATHS[0]), 0, "auth/token/roles/web"),
         (("policy", "holders", "app"), 0, "auth/token/roles/web"),
         (("policy", "explain", "-since=1h"), 0, f"auth/token/ role web: update {PATHS[-1]}"),
         (("policy", "try", "app", proposal), 3, f"read {PATHS[0]}"),
-        (("policy", "try", "-new", "unused", proposal), 0, "0 denied from now on"),
+        (("policy", "try", "-new", "unused", proposal), 0, "0 newly denied"),
         (("policy", "try", f"-audit={audit}", "app", proposal), 3, f"read {PATHS[0]}"),
     ]:
         code, out, err = strongroom(*words)
@@ -161,13 +161,13 @@ def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
         assert (code, "permission denied" in err) == (2, True)
     for words in (("apb", proposal), ("-delete", "apb"), (f"-audit={audit}", "apb", proposal)):
         code, _, err = strongroom("policy", "try", *words)
-        assert (code, 'does not exist, and nothing holds it. Did you mean "app"?' in err) == (3, True), err
+        assert (code, 'does not exist, and is not attached to anything. Did you mean "app"?' in err) == (3, True), err
     assert strongroom("usage", "callers")[2].startswith("Note: Counting began")
     for words, message in [
-        (("policy", "try", "app"), "Give either"),
-        (("policy", "try", "-delete", f"-audit={proposal}", "app"), "no authenticated request"),
+        (("policy", "try", "app"), "Specify either"),
+        (("policy", "try", "-delete", f"-audit={proposal}", "app"), "no JSON audit entries"),
         (("policy", "try", "-delete", f"-audit={tmp_path / 'absent'}", "app"), "No such file"),
-        (("policy", "explain", "-since=1h", "read", "a"), "takes no request"),
+        (("policy", "explain", "-since=1h", "read", "a"), "cannot be combined with a request"),
         (("policy", "explain", "read"), "Not enough arguments"),
     ]:
         code, _, err = strongroom(*words)

@@ -62,9 +62,9 @@ class ClientSuite:
         assert (await root.write(path, {"x": "1"})).version is None
         assert await root.read(path) == {"x": "1"}
         assert await root.list(f"{name}/kv") == ["data/"]
-        with pytest.raises(ContentInvalid, match="cas needs"):
+        with pytest.raises(ContentInvalid, match="cas requires"):
             await root.write(path, {"x": "2"}, cas=1)
-        with pytest.raises(ContentInvalid, match="versions need"):
+        with pytest.raises(ContentInvalid, match="reading a version requires"):
             await root.read(path, version=1)
 
     async def test_a_stale_cas_is_rejected(self, root, name):

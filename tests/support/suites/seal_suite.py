@@ -53,7 +53,7 @@ class SealSuite:
         await store.start()
         key_store = RootKeyStore(store.barrier, seal)
         await store.barrier.put_plain({ROOT_KEY_PATH: await seal.wrap(b"recovery\x00" + KEY)})
-        with pytest.raises(UnwrapFailed, match="for another use"):
+        with pytest.raises(UnwrapFailed, match="for a different purpose"):
             await key_store.unwrap_root_key()
         await store.barrier.put_plain({ROOT_KEY_PATH: await seal.wrap(b"root\x00" + KEY)})
         assert await key_store.unwrap_root_key() == KEY

@@ -145,7 +145,7 @@ async def test_node_credentials_are_used_without_configured_keys(mount, aws, mon
     aws.make_user("gina")
     await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
     monkeypatch.setattr(calls, "_get_sdk_session", lambda: None)
-    with pytest.raises(UpstreamFailed, match="no AWS keys"):
+    with pytest.raises(UpstreamFailed, match="no AWS credentials found"):
         await write_role(mount, "other", bound_iam_principal_arn=f"{ACCOUNT}:user/gina")
 
 

@@ -39,10 +39,10 @@ async def mount():
         ("config", {"custom_endpoint": "iam=iam.test"}, "must be a URL"),
         ("config", {"credentials": "text"}, "JSON key file"),
         ("config", {"identity_token_audience": "a"}, "identity_token_audience"),
-        ("config", {"rotation_period": "1h"}, "needs credentials"),
+        ("config", {"rotation_period": "1h"}, "requires credentials"),
         ("config", {"rotation_period": "1m"}, "600 seconds or more"),
         ("config", {"rotation_schedule": "soon"}, "five fields"),
-        ("config", {"rotation_window": "1h"}, "needs a rotation_schedule"),
+        ("config", {"rotation_window": "1h"}, "requires rotation_schedule"),
         ("config/rotate-root", {}, "does not have credentials"),
     ],
 )

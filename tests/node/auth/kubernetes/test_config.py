@@ -35,12 +35,12 @@ async def test_config_write_replaces_all_fields(mount):
             "public keys",
         ),
         ({"kubernetes_host": "k", "pem_keys": ["x"] * (PEM_KEYS_MAX + 1)}, "pem_keys"),
-        ({"kubernetes_host": "file:///etc/passwd"}, "URL without"),
-        ({"kubernetes_host": "https://user:pw@k.test"}, "URL without"),
-        ({"kubernetes_host": "https://k.test/?a=b"}, "URL without"),
-        ({"kubernetes_host": "https://k.test/#a"}, "URL without"),
-        ({"kubernetes_host": "https://k.test:99999"}, "URL without"),
-        ({"kubernetes_host": "https://["}, "URL without"),
+        ({"kubernetes_host": "file:///etc/passwd"}, "URL with no user info"),
+        ({"kubernetes_host": "https://user:pw@k.test"}, "URL with no user info"),
+        ({"kubernetes_host": "https://k.test/?a=b"}, "URL with no user info"),
+        ({"kubernetes_host": "https://k.test/#a"}, "URL with no user info"),
+        ({"kubernetes_host": "https://k.test:99999"}, "URL with no user info"),
+        ({"kubernetes_host": "https://["}, "URL with no user info"),
     ],
 )
 async def test_invalid_config_is_rejected(mount, fields, message):

@@ -94,11 +94,11 @@ async def test_control_group_denies_a_path_that_otherwise_needs_no_policy(team):
 async def test_controlled_secret_cannot_be_synced_or_copied(team):
     await team.policy("tools", 'path "sys/*" { capabilities = ["update"] }\n' + READ_ALL)
     await team.add_person("alice", "gated", "tools")
-    with pytest.raises(PermissionDenied, match="may not read the secret"):
+    with pytest.raises(PermissionDenied, match="lacks permission to read the secret"):
         await team.send(
             "alice", "update", "sys/sync/destinations/aws-sm/x/associations/set", mount="kv", secret_name="prod/db"
         )
-    with pytest.raises(PermissionDenied, match="needs approval"):
+    with pytest.raises(PermissionDenied, match="requires approval"):
         await team.send("alice", "update", "sys/move", to="kv/open", copy=True, **{"from": "kv/prod/db"})
 
 

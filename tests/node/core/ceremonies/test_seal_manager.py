@@ -69,7 +69,7 @@ async def test_share_of_the_wrong_length_is_rejected_without_losing_progress(har
     """Examples are the key of a cluster with a single share, and a truncated share."""
     keys = (await harness.init())["keys"]
     for share in ("22" * 32, keys[2][:-2]):
-        with pytest.raises(BadRequest, match=r"has 32 bytes and those of this cluster have 33.* still count"):
+        with pytest.raises(BadRequest, match=r"got 32 bytes, expected 33.* still count"):
             await harness.unseal(keys[0], share)
         assert (await harness.request("GET", "seal-status"))["progress"] == 1
     await harness.unseal(keys[1], keys[2])

@@ -44,9 +44,9 @@ async def test_an_endpoint_without_a_scheme_means_https(node, aws):
 async def test_invalid_root_config_is_rejected(node):
     for fields, reason in (
         ({"access_key": "AKIA"}, "provided together"),
-        ({"iam_endpoint": "ftp://x"}, "iam_endpoint is not an HTTP URL"),
+        ({"iam_endpoint": "ftp://x"}, "iam_endpoint is not a valid HTTP"),
         ({"username_template": "{{ .Nobody }}"}, r"no field \.Nobody"),
-        ({"sts_fallback_endpoints": "ftp://x"}, "sts_fallback_endpoints is not an HTTP URL"),
+        ({"sts_fallback_endpoints": "ftp://x"}, "sts_fallback_endpoints is not a valid HTTP"),
         ({"identity_token_audience": "sts"}, "identity_token_audience.*not supported"),
     ):
         with pytest.raises(BadRequest, match=reason):

@@ -85,7 +85,7 @@ async def test_key_from_a_lost_response_blocks_rotation_until_it_is_deleted(node
     node.time += 2  # wait out the backoff
     error = await node.expect_error("update", "aws/config/rotate-root")
     assert f"{lost}" in error.messages[0]
-    assert "delete the other one" in error.messages[0]
+    assert "delete the other key" in error.messages[0]
     moto.call("iam", "DeleteAccessKey", UserName="vault", AccessKeyId=lost)
     new_key = (await node.request("update", "aws/config/rotate-root")).data["access_key"]
     assert list_access_keys(moto, "vault") == [new_key] == [await read_configured_key(node)]
@@ -95,7 +95,7 @@ async def test_rotation_error_lists_the_keys_if_the_user_already_has_two(node, a
     moto.call("iam", "CreateAccessKey", UserName="vault")
     error = await node.expect_error("update", "aws/config/rotate-root")
     assert " and ".join(list_access_keys(moto, "vault")) in error.messages[0]
-    assert f"{admin.access_key} is the key of config/root" in error.messages[0]
+    assert f"{admin.access_key} is configured in config/root" in error.messages[0]
 
 
 async def test_resumed_rotation_does_not_overwrite_newly_configured_keys(node, aws, moto, admin):

@@ -309,6 +309,6 @@ async def test_creation_rejected_after_a_server_error_is_still_cleaned_up(mount,
     await use_existing_application(mount)
     azure.inject("addPassword", status=503, is_after=True)
     azure.inject("addPassword", status=403)
-    with pytest.raises(SystemUnreachable, match="status 503, and then"):
+    with pytest.raises(SystemUnreachable, match="status 503; the retry failed"):
         await mount.issue()
     await mount.assert_nothing_remains()

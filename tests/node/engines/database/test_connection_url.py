@@ -124,13 +124,13 @@ async def test_mysql_is_reached_through_its_socket(configure, mariadb):
 
 @pytest.mark.parametrize("host", ["one..example", "a" * 64, "one%0Aexample"])
 def test_invalid_hostname_is_rejected(host):
-    with pytest.raises(BadRequest, match="has a host that cannot be read"):
+    with pytest.raises(BadRequest, match="has an invalid host"):
         parse_postgresql_url(f"postgresql://{{{{username}}}}@{host}/app")
 
 
 @pytest.mark.parametrize("port", ["0", "65536", "00008099999", "0001" + "0" * 4000, "x"])
 def test_invalid_port_is_rejected(port):
-    with pytest.raises(BadRequest, match="port that is no port"):
+    with pytest.raises(BadRequest, match="has an invalid port"):
         parse_postgresql_url(f"host=one port={port}")
 
 

@@ -136,7 +136,7 @@ async def test_tls_ca_makes_tls_mandatory(node, mariadb):
     """MariaDB has no certificate, and MySQL has one from another CA. Neither receives the password."""
     ca_pem = SampleCA().pem
     error = await node.expect_error("update", "database/config/my", tls_ca=ca_pem, password=ADMIN_PASSWORD)
-    assert ("the server has no TLS" if isinstance(mariadb, MariaDB) else "is not trusted") in str(error)
+    assert ("does not support TLS" if isinstance(mariadb, MariaDB) else "is not trusted") in str(error)
 
 
 async def test_alternating_users_with_different_roles_get_a_warning(node, mariadb):

@@ -144,7 +144,7 @@ async def test_changing_db_name_rotates_the_password_on_the_new_connection(node,
     monkeypatch.setattr(password_schedule, "ROTATION_WAIT_SECONDS", 0)
     monkeypatch.setattr(PasswordRotation, "run", read_before)
     await node.request("update", "database/static-roles/app", db_name="other", skip_import_rotation=True)
-    assert "not set yet" in seen[0]
+    assert "has not been set yet" in seen[0]
     assert await read_credentials(node) != second
     assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
     run_sql("DROP ROLE weak")

@@ -114,7 +114,7 @@ async def test_account_with_a_reused_name_is_not_deleted_by_an_earlier_lease(nod
     with interrupt("add", 1, "before"):
         await node.expect_error("read", "ldap/creds/app")
     await advance(node, 61)
-    assert "belongs to another lease" in str(await node.expect_error("read", "ldap/creds/app"))
+    assert "is in use by another lease" in str(await node.expect_error("read", "ldap/creds/app"))
     await advance(node, 601)
     results = await asyncio.gather(*(node.request("read", "ldap/creds/app") for _ in range(4)), return_exceptions=True)
     (winner,) = (result for result in results if not isinstance(result, BadRequest))

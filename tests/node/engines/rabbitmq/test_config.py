@@ -11,7 +11,7 @@ async def test_invalid_connection_config_is_rejected(node, rabbitmq):
         ({"connection_uri": ""}, "missing connection_uri"),
         ({"username": ""}, "missing username"),
         ({"password": ""}, "missing password"),
-        ({"connection_uri": "amqp://x"}, "connection_uri is not an HTTP URL"),
+        ({"connection_uri": "amqp://x"}, "connection_uri is not a valid HTTP"),
         ({"username_template": "{{ .RoleName }}"}, "the same name each time"),
         ({"username_template": "{{ .Role }}"}, r"no field \.Role"),
     ):

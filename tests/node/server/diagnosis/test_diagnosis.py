@@ -214,7 +214,7 @@ def test_diagnose_command_prints_remedies_and_exits_with_the_worst_status(instal
         return run(arguments, {}, Streams(io.BytesIO(), out, out), "vault"), out.getvalue()
 
     assert run_diagnose()[0] == 0
-    assert 'No check is called "clocks"' in run_diagnose("-skip=clocks")[1]
+    assert 'Ignoring unknown check "clocks"' in run_diagnose("-skip=clocks")[1]
     expire_certificate_soon(installation)
     assert run_diagnose()[0] == 2
     expire_certificate(installation)

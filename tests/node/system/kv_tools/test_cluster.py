@@ -133,7 +133,7 @@ def test_a_batched_copy_shows_its_progress_on_a_terminal(cluster, strongroom):
     command = ("kv", "copy", "-batched", "-yes", "secret/b/9/", "secret/b/10/")
     code, text = strongroom(*command, stderr_type=Terminal)
     assert (code, "Copied 512 secrets with 512 versions" in text, "0 of 512 secrets" in text) == (0, True, True)
-    assert "Copied earlier: 512 secrets." in strongroom(*command)[1]
+    assert "Already copied: 512 secrets." in strongroom(*command)[1]
 
 
 def test_undo_lists_unrestorable_secrets_and_needs_the_partial_flag_or_a_snapshot(cluster, strongroom, tmp_path):
@@ -179,7 +179,7 @@ def test_the_mount_flag_applies_to_each_path(cluster, strongroom):
 @pytest.mark.parametrize(
     ("words", "code", "message"),
     [
-        ("kv undo secret/", 1, "Give a time with -to"),
+        ("kv undo secret/", 1, "Specify a time with -to"),
         ("kv undo -to=25:00 secret/", 1, "-to must be a duration"),
         ("kv undo -to=0:00 secret/none/", 2, "there is no secret at secret/none/"),
         ("kv undo -from=/none.snap secret/", 2, "no such file"),
@@ -187,8 +187,8 @@ def test_the_mount_flag_applies_to_each_path(cluster, strongroom):
         ("kv copy secret/none secret/other", 2, "there is no secret at secret/none"),
         ("kv move secret/data/dev/ secret/prod/", 2, 'specify the path without "data/": secret/dev/'),
         ("kv undo -to=1s secret/metadata/dev/", 2, 'specify the path without "metadata/": secret/dev/'),
-        ("kv find -path=secret/data/dev", 2, "Write -path without data/"),
-        ("secrets restore -yes", 1, "Give the PATH"),
+        ("kv find -path=secret/data/dev", 2, "Specify -path without data/"),
+        ("secrets restore -yes", 1, "Specify the PATH"),
         ("secrets restore none", 2, "the trash has no mount from none/"),
     ],
 )

@@ -98,7 +98,7 @@ async def test_a_pod_uses_its_workload_identity(azure, monkeypatch, tmp_path):
     with pytest.raises(SystemUnreachable):
         await find_groups(connect())
     monkeypatch.setitem(sys.modules, "azure", None)
-    with pytest.raises(SystemRejected, match="install Strongroom with its extra azure"):
+    with pytest.raises(SystemRejected, match='install the optional dependency group "azure"'):
         await find_groups(connect())
 
 

@@ -51,7 +51,9 @@ async def test_carried_accounts_issue_secrets_and_their_deletion_removes_what_va
         for path in ("roleset/tokens", "static-account/app", "impersonated-account/app"):
             assert (await node.request("read", f"gcp/{path}/token")).data["token"]
         await node.request("update", "sys/leases/renew", lease_id=lease_ids[0])
-        assert "other bindings" in str(await node.expect_error("update", "sys/leases/renew", lease_id=lease_ids[1]))
+        assert "bindings have changed" in str(
+            await node.expect_error("update", "sys/leases/renew", lease_id=lease_ids[1])
+        )
         for lease_id in lease_ids:
             await node.request("update", "sys/leases/revoke", lease_id=lease_id, sync=True)
         assert keys.keys == {}
