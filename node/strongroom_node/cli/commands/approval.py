@@ -53,7 +53,7 @@ def _show_request(context: Context) -> int:
         rows.append((f"Factor {factor['name']}", f"{factor['approved_by']} of {factor['approvals']}{groups}"))
     rows += [("Approved by", f"{entry['entity_name']} at {entry['time']}") for entry in request["authorizations"]]
     if denial := request["denial"]:
-        rows += [("Denied by", f"{denial['entity_name']} at {denial['time']}"), ("Denial reason", denial["reason"])]
+        rows += [("Denied by", f"{denial['entity_name']} at {denial['time']}"), ("Denied because", denial["reason"])]
     # The requester chose these texts, and must not be able to redraw the approver's terminal.
     context.streams.print_line(format_key_value_table([(escape_controls(k), escape_controls(v)) for k, v in rows]))
     return OK

@@ -89,7 +89,7 @@ def _verify_log(context: Context) -> int:
         return SERVER_ERROR if faults else OK
     if rows:
         cells = [[str(value) for value in row.values()] for row in rows]
-        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Last Anchored"), cells))
+        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
     for text in [*faults, *_report_other_chains(context, latest_links)]:
         context.streams.print_stderr(text)
     if not faults:
@@ -116,7 +116,7 @@ VERIFY: Final = Command(
     $ vault audit verify /var/log/strongroom/audit.log.1 /var/log/strongroom/audit.log
 
 Pass the files of one log in chronological order; "-" is standard input. The log may start at any record, but
-must include the latest one. With -archive it may end earlier, and truncation cannot be detected. "Last Anchored"
+must include the latest one. With -archive it may end earlier, and truncation cannot be detected. "Known To"
 is the last record whose hash is stored in the cluster; each node stores its latest hash every five seconds.""",
     _verify_log,
     flags=(

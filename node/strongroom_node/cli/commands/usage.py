@@ -100,7 +100,7 @@ def _report_growth(context: Context) -> int:
         ]
         for group in data["groups"]
     ]
-    context.streams.print_table(("Kind", "Path", "Number", "Change", "Top Recent Owner"), rows)
+    context.streams.print_table(("Kind", "Path", "Number", "Change", "Newest Belong To"), rows)
     return OK
 
 
