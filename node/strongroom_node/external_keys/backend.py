@@ -94,7 +94,7 @@ class KeyBackend:
     async def _require_same_key(self, values: dict[str, Any], public_key: ExternalPublicKey) -> None:
         current_key = await self.fetch_public_key(values)
         if type(current_key) is not type(public_key) or current_key != public_key:
-            reason = "the key was replaced by another one under the same name; restore it, or use a new reference"
+            reason = "the key was replaced by a different key with the same name; restore it, or use a new reference"
             raise ExternalKeyReplaced(self._format_error(reason))
 
     @asynccontextmanager

@@ -58,7 +58,7 @@ class InlineAuthenticator:
         """Raise BadRequest for a request with inline authentication if the active node may not support it."""
         if PATH_HEADER in request.headers and not self._namespaces.node.barrier.is_format_readable(_REQUIRED_FORMAT):
             raise BadRequest(
-                f"forwarding a request with inline authentication needs storage format {_REQUIRED_FORMAT}, which not"
+                f"forwarding a request with inline authentication requires storage format {_REQUIRED_FORMAT}, which not"
                 " all nodes of this cluster support yet: upgrade them first, or log in"
             )
 

@@ -19,6 +19,7 @@ async def _mounted(node):
     await node.request("update", "ssh/roles/r", key_type="ca", allow_user_certificates=True, allowed_users="*")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", ["rsa", "p256", "p384", "p521", "ed25519"])
 async def test_certificate_is_signed_by_the_external_key(node, hsm, kind):
     key = generate_key(kind)

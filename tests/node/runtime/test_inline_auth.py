@@ -294,5 +294,5 @@ async def test_inline_auth_request_is_never_replayed_and_not_forwarded_to_an_old
     inline.require_forwardable(build_request(HEADERS))
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     inline.require_forwardable(build_request({}))
-    with pytest.raises(BadRequest, match="needs storage format 4"):
+    with pytest.raises(BadRequest, match="requires storage format 4"):
         inline.require_forwardable(build_request(HEADERS))

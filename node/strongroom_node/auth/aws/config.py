@@ -76,7 +76,7 @@ def build_sts_role(before: STSRoleConfig | None, request: Request) -> STSRoleCon
 
 _CLIENT_FIELDS: Final[dict[str, Field]] = {
     "access_key": Text("Access key for AWS API calls. Default: the node's AWS credential chain."),
-    "secret_key": Text("Secret access key for AWS API calls.", secret=True),
+    "secret_key": Text("Secret access key for `access_key`.", secret=True),
     "endpoint": Text("Custom EC2 endpoint."),
     "iam_endpoint": Text("Custom IAM endpoint."),
     "sts_endpoint": Text("STS endpoint that verifies callers' requests. Default: https://sts.amazonaws.com."),

@@ -71,7 +71,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
     if request.get("callback_mode") in {DIRECT, DEVICE} and not engine.view.is_format_readable(_CALLBACK_MODE_FORMAT):
         raise BadRequest(
-            f"this callback_mode needs storage format {_CALLBACK_MODE_FORMAT}, which not all nodes of this cluster"
+            f"this callback_mode requires storage format {_CALLBACK_MODE_FORMAT}, which not all nodes of this cluster"
             " support yet: upgrade them first"
         )
     role = await ROLES.change(engine, request, update_role)

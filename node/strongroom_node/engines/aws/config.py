@@ -83,7 +83,7 @@ _ROOT_FIELDS: Final = {
         "Regions of sts_fallback_endpoints, in the same order.", max_items=FALLBACKS_MAX
     ),
     "max_retries": Int(
-        "Retries after throttling or a 5xx response, at most 5; -1 selects the default of 3.", default=-1
+        "Maximum retries after throttling or a 5xx response, up to 5; -1 for the default of 3.", default=-1
     ),
     "username_template": Text("Template for the names of users and sessions."),
 }

@@ -164,7 +164,7 @@ async def test_polling_mode_needs_a_client_nonce_and_upgraded_nodes(oidc_mount, 
     with pytest.raises(BadRequest, match="missing client_nonce"):
         await oidc_mount.start_login(SERVER)
     monkeypatch.setattr(oidc_mount.store.barrier, "is_format_readable", lambda number: number < 4)
-    with pytest.raises(BadRequest, match="needs storage format 4"):
+    with pytest.raises(BadRequest, match="requires storage format 4"):
         await write_role(oidc_mount, mode)
     await write_role(oidc_mount, "client")
 

@@ -178,7 +178,7 @@ async def test_unusable_reference_is_rejected(ca, hsm, path, reference, message)
 
 async def test_issuance_fails_if_the_external_key_is_replaced_or_its_grant_removed(ca, hsm):
     key, hsm.keys["ca"] = hsm.keys["ca"], generate_key()
-    with pytest.raises(BadRequest, match="replaced by another one"):
+    with pytest.raises(BadRequest, match="replaced by a different key with the same name"):
         await ca.issue()
     hsm.keys["ca"] = key
     await ca.issue()
