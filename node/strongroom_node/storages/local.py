@@ -9,4 +9,4 @@ def _open(context: StorageContext) -> OpenedStorage:
     return OpenedStorage(open_store(context.directory, on_failure=context.on_failure), StandaloneBackend)
 
 
-STORAGE = StorageType("Single-node storage in a directory or in memory.", _open)
+STORAGE = StorageType(_open)

@@ -24,6 +24,4 @@ def _build_dialect(settings: Mapping[str, Any]) -> MySQLDialect:
     )
 
 
-STORAGE = StorageType(
-    "A shared MySQL or MariaDB database, with a local copy on each node.", open_database_storage, _build_dialect
-)
+STORAGE = StorageType(open_database_storage, _build_dialect)

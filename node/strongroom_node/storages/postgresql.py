@@ -17,6 +17,4 @@ def _build_dialect(settings: Mapping[str, Any]) -> PostgresqlDialect:
     )
 
 
-STORAGE = StorageType(
-    "A shared PostgreSQL database, with a local copy on each node.", open_database_storage, _build_dialect
-)
+STORAGE = StorageType(open_database_storage, _build_dialect)

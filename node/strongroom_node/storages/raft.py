@@ -22,4 +22,4 @@ def _open(context: StorageContext) -> OpenedStorage:
     return OpenedStorage(store, partial(RaftBackend, store))
 
 
-STORAGE = StorageType("Integrated storage, replicated to every node with Raft.", _open)
+STORAGE = StorageType(_open)

@@ -49,7 +49,6 @@ class OpenedStorage:
 class StorageType:
     """A storage's declaration: `STORAGE` in its module."""
 
-    summary: str
     open: Callable[[StorageContext], OpenedStorage]
     """Opens the storage. Raises StorageError, or ConfigInvalid for invalid settings."""
     build_dialect: Callable[[Mapping[str, Any]], "DatabaseDialect"] | None = None

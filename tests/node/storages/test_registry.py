@@ -55,7 +55,7 @@ async def test_custom_storage_needs_only_a_module_and_a_registry_line(tmp_path, 
         opened_tables.append(context.config.storage.settings["table"])
         return OpenedStorage(open_store(context.directory, on_failure=context.on_failure), StandaloneBackend)
 
-    monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType("A test's own.", open_custom)))
+    monkeypatch.setitem(sys.modules, "own_storage", SimpleNamespace(STORAGE=StorageType(open_custom)))
     monkeypatch.setitem(registry.BUILTIN, "own", "own_storage")
     plan = load_plan(tmp_path, 'storage "own" { table = "secrets" }')
     log = ServerLog(build_log_settings(plan.config), io.StringIO())
