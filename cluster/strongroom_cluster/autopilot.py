@@ -52,7 +52,7 @@ class NodeHealth:
     """A node's health and the time of its last change, in seconds of a monotonic clock."""
 
     is_healthy: bool
-    since: float
+    changed_at: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ def assess_health(
         )
         previous = previous_health.get(peer.node_id)
         has_changed = previous is None or previous.is_healthy is not is_healthy
-        health[peer.node_id] = NodeHealth(is_healthy, now if has_changed or previous is None else previous.since)
+        health[peer.node_id] = NodeHealth(is_healthy, now if has_changed or previous is None else previous.changed_at)
     return health
 
 
@@ -97,7 +97,7 @@ def choose_membership_change(
     sorted_peers = sorted(peers, key=lambda peer: peer.node_id)
     for peer in sorted_peers:
         peer_health = health[peer.node_id]
-        is_stable = peer_health.is_healthy and now - peer_health.since >= config.stabilization_seconds
+        is_stable = peer_health.is_healthy and now - peer_health.changed_at >= config.stabilization_seconds
         if not peer.is_voter and peer.may_vote and is_stable:
             return PromoteLearner(peer.node_id)
     return _choose_dead_peer(sorted_peers, health, config) if config.cleanup_dead_servers else None

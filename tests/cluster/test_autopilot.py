@@ -50,9 +50,9 @@ def test_healthy_node_has_recent_contact_and_a_small_log_lag() -> None:
         "c": True,
         "d": False,
     }
-    assert all(health.since == 50.0 for health in health_by_node.values())
+    assert all(health.changed_at == 50.0 for health in health_by_node.values())
     later = assess_health([LEADER, build_voter("a"), build_voter("b")], health_by_node, CONFIG, 1000, 60.0)
-    assert (later["a"].since, later["b"].since) == (50.0, 60.0)
+    assert (later["a"].changed_at, later["b"].changed_at) == (50.0, 60.0)
     assert set(later) == {"n0", "a", "b"}
 
 

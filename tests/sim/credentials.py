@@ -236,8 +236,8 @@ class Node(TokenHarness):
     async def run_duties(self):
         self.worker.on_became_active()
         while self.world.active is self:
-            next_at = await self.worker.scan_due() or 0.0
-            await self.world.later(min(self.world.scan_interval, max(0.5, next_at - self.clock())), lambda: None)
+            next_due_time = await self.worker.scan_due() or 0.0
+            await self.world.later(min(self.world.scan_interval, max(0.5, next_due_time - self.clock())), lambda: None)
 
 
 class World:

@@ -268,6 +268,6 @@ async def test_cached_record_is_reloaded_if_its_index_decreases(vault: Any) -> N
 
 
 def test_deprecated_name_of_the_format_check_works_with_a_warning(vault):
-    vault.barrier.cluster_reads = lambda number: number <= 2
+    vault.barrier.cluster_supports_format = lambda number: number <= 2
     with pytest.warns(DeprecationWarning, match="use is_format_readable$"):
         assert [vault.barrier.root_view.all_read(number) for number in (2, 3)] == [True, False]

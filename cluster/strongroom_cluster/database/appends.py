@@ -51,7 +51,7 @@ class AppendQueue:
         self._wakeup = asyncio.Event()
         self._is_stopping = False
         self._renewed_at = 0.0  # when the last append or renewal was sent
-        self.seconds = ObservationRing()
+        self.latency_seconds = ObservationRing()
         """The latency from sending commands to their acknowledgment."""
 
     @property
@@ -128,7 +128,7 @@ class AppendQueue:
         else:
             if term:
                 await self._acknowledge_batch(batch, first_index, term)
-                self.seconds.observe(time.monotonic() - started_at)
+                self.latency_seconds.observe(time.monotonic() - started_at)
             else:
                 _fail_proposals(batch, ProposalRejected("another node has become active"))
         self._in_flight = []

@@ -122,7 +122,7 @@ class DatabaseLog(NotifyingLog):
     @property
     def append_seconds(self) -> ObservationRing:
         """Return the latencies of committing proposals in the database and applying them locally."""
-        return self._appends.seconds
+        return self._appends.latency_seconds
 
     @property
     def log_bytes(self) -> int:

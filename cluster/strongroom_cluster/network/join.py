@@ -72,12 +72,15 @@ class JoinFailed(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class JoinCandidate:
-    """A node that requests to join. A `non_voter` is never promoted. `reads` is the latest format that it supports."""
+    """A node that requests to join.
+
+    A `non_voter` is never promoted. `max_format` is the latest storage format that the node supports.
+    """
 
     node_id: str
     address: str  # host:port of its cluster listener
     non_voter: bool = False
-    reads: int = OLDEST_FORMAT
+    max_format: int = OLDEST_FORMAT
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +143,7 @@ def require_admissible(members: Members, candidate: JoinCandidate, peers: Iterab
 
     A member that rejoins has an empty disk and has lost what it acknowledged, so it must be removed first.
     """
-    if candidate.reads < members.format:
+    if candidate.max_format < members.format:
         raise JoinRejected("the node runs an older version than the cluster: upgrade it before joining")
     if candidate.node_id in members.voters:
         require_replaceable(peers, candidate.node_id)

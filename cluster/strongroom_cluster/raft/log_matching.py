@@ -26,17 +26,17 @@ class DeferredAck:
     """The AppendEntries response that is deferred until the received entries are durable."""
 
     def __init__(self) -> None:
-        self.due: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
+        self.pending: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
 
     def defer(self, leader: str, term: int, verified: int, round_number: int) -> None:
         """Defer a response to the latest round, covering all entries received from this leader in this term."""
-        if self.due is not None and self.due[:2] == (leader, term):
-            verified = max(verified, self.due[2])
-        self.due = (leader, term, verified, round_number)
+        if self.pending is not None and self.pending[:2] == (leader, term):
+            verified = max(verified, self.pending[2])
+        self.pending = (leader, term, verified, round_number)
 
     def drop(self) -> None:
         """Discard the deferred response, for example because it belongs to an earlier term."""
-        self.due = None
+        self.pending = None
 
 
 class MatchResult(NamedTuple):

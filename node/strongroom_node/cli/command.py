@@ -23,7 +23,7 @@ class Command(NamedTuple):
     arguments_max: int = 0
     needs_data: bool = False
     has_client: bool = True
-    completes: Literal["", "files", "paths"] = ""
+    argument_completion: Literal["", "files", "paths"] = ""
     passes_arguments: bool = False
     """Whether everything after the first argument is passed to another program."""
 

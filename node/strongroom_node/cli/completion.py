@@ -69,9 +69,9 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
         parsed = parse_flags(command.list_flags(), match.remaining_words, settings)
     except UsageFailed:  # the preceding flag still lacks its value
         return []
-    if command.completes == "files":
+    if command.argument_completion == "files":
         return complete_file(current_word)
-    if command.completes != "paths" or parsed.arguments:
+    if command.argument_completion != "paths" or parsed.arguments:
         return []
     context = Context(PROGRAM, [], parsed.flags, streams, settings, is_completion=True)
     return complete_path(context, current_word, is_key=match.name.startswith("kv "))

@@ -71,7 +71,7 @@ class MountManager:
             await back_up_tasks(components, mount)
             now = components.now()
             untainted_mount = msgspec.structs.replace(mount, tainted=False)
-            entry = TrashedMount(mount=untainted_mount, disabled=now, expires=now + undo_seconds)
+            entry = TrashedMount(mount=untainted_mount, disabled_at=now, expires_at=now + undo_seconds)
             await components.mounts.move_to_trash(tainted_mount, entry)
         else:
             await erase_mount_data(components.scope.view(mount.storage_prefix))

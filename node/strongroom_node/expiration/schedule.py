@@ -30,17 +30,17 @@ class RevocationPlan:
     """The entries to revoke now, and the due time of the next entry, or None if there is none."""
 
     due: tuple[DueEntry, ...]
-    next_at: float | None
+    next_due_time: float | None
     is_complete: bool
     """False if more entries may be due than were examined."""
 
 
 def plan_revocations(page: list[DueEntry], now: float, limit: int) -> RevocationPlan:
     """Split the first `limit + 1` index entries, in time order, into those that are due and the next one."""
-    due_entries = tuple(entry for entry in page[:limit] if entry.at <= now)
+    due_entries = tuple(entry for entry in page[:limit] if entry.due_time <= now)
     if len(due_entries) < len(page):
         next_entry = page[len(due_entries)]
-        return RevocationPlan(due_entries, next_entry.at, is_complete=next_entry.at > now)
+        return RevocationPlan(due_entries, next_entry.due_time, is_complete=next_entry.due_time > now)
     return RevocationPlan(due_entries, None, is_complete=True)
 
 

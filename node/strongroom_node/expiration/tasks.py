@@ -137,8 +137,8 @@ class TaskRunner:
             return delay_end
         with self._tasks.view.transaction() as tx:
             has_unapplied = bool(tx.unapplied("when"))
-        next_at = await self._start_applied_tasks()
-        return self._now() if has_unapplied else next_at  # no notification follows when that commit is applied
+        next_due_time = await self._start_applied_tasks()
+        return self._now() if has_unapplied else next_due_time  # no notification follows when that commit is applied
 
     async def _correct_due_times(self) -> None:
         """Reschedule the tasks that were written while the clock was ahead, so that each keeps its intended delay."""

@@ -82,12 +82,12 @@ class ExpirationWorker:
                         # The first release abandoned such leases permanently, often because of an outage.
                         await self._index.retry_irrevocable_leases(lambda lease: not lease.due, self._now())
                         has_retried = True
-                    next_at = await self.scan_due()
+                    next_due_time = await self.scan_due()
                     await self._run_pending_tidies()
                 except StorageError as error:
                     _log.warning("lease expiration failed; retrying", error=type(error).__name__)
-                    next_at = self._now() + 1.0
-                await self._sleep_until_due(next_at)
+                    next_due_time = self._now() + 1.0
+                await self._sleep_until_due(next_due_time)
                 await asyncio.sleep(max(0.0, started_at + ROUND_INTERVAL_SECONDS - time.monotonic()))
         finally:
             self._index.set_listener(None)
@@ -142,15 +142,15 @@ class ExpirationWorker:
 
     async def scan_due(self, *, with_tasks: bool = True) -> float | None:
         """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
-        previous_key, next_at = "", None
+        previous_key, next_due_time = "", None
         while True:
-            first_due_key, next_at = await self._process_due_entries()
+            first_due_key, next_due_time = await self._process_due_entries()
             if not first_due_key or first_due_key == previous_key:
                 break  # a repeated entry could not even be rescheduled
             previous_key = first_due_key  # the leases of the revoked tokens are now due
         self.systems.start_workers(include_held=not self._leases.secrets.is_on_hold())
         times = (
-            next_at,
+            next_due_time,
             self.systems.get_next_probe_time(),
             await self._tasks.start_due_tasks() if with_tasks else None,
         )
@@ -167,7 +167,7 @@ class ExpirationWorker:
             await self._queue_due_secrets([due for due in plan.due if not due.token])
             first_token_key = first_token_key or (token_entries[0].key if token_entries else "")
             if plan.is_complete:
-                return first_token_key, plan.next_at
+                return first_token_key, plan.next_due_time
             after = plan.due[-1].key
             await self._index.pacer.wait_for_slot()
 
@@ -258,9 +258,11 @@ class ExpirationWorker:
         if due_time < self._sleeps_until:
             self._wake.set()
 
-    async def _sleep_until_due(self, next_at: float | None) -> None:
+    async def _sleep_until_due(self, next_due_time: float | None) -> None:
         now = self._now()
-        wake_time = min(now + IDLE_SECONDS_MAX, self._earliest_due, float("inf") if next_at is None else next_at)
+        wake_time = min(
+            now + IDLE_SECONDS_MAX, self._earliest_due, float("inf") if next_due_time is None else next_due_time
+        )
         self._sleeps_until = wake_time
         try:
             async with asyncio.timeout(max(0.0, wake_time - now)):

@@ -26,7 +26,7 @@ class ActiveDuties:
     def __init__(
         self, log: OrderedLog, on_start: Callable[[], Awaitable[None]], on_stop: Callable[[], Awaitable[None]]
     ) -> None:
-        self.is_on_duty = False
+        self.is_running = False
         self._on_start = on_start
         self._on_stop = on_stop
         self._state = LeadershipState.STANDBY
@@ -64,7 +64,7 @@ class ActiveDuties:
             return
         tracking_task.cancel()
         await asyncio.gather(tracking_task, return_exceptions=True)
-        self.is_on_duty = False
+        self.is_running = False
         await self._on_stop()  # also stops partially started duties
 
     def restart(self) -> None:
@@ -87,7 +87,7 @@ class ActiveDuties:
                 await self._stop_duties()
             if self._state is not LeadershipState.ACTIVE:
                 await self._stop_duties()
-            elif not self.is_on_duty and not await self._start_duties():
+            elif not self.is_running and not await self._start_duties():
                 retry_delay = RETRY_SECONDS
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a change.
@@ -98,7 +98,7 @@ class ActiveDuties:
         """Start the duties and return whether that succeeded."""
         try:
             await self._on_start()
-            self.is_on_duty = True
+            self.is_running = True
         except (NotActive, CommitUnknown, LogBusy, LogFailed, BarrierSealed) as error:
             self._report_first_attempt(error)
             _log.warning("cannot start the active node's duties", reason=str(error))
@@ -122,6 +122,6 @@ class ActiveDuties:
             first_attempt.set_exception(error)
 
     async def _stop_duties(self) -> None:
-        if self.is_on_duty:
-            self.is_on_duty = False
+        if self.is_running:
+            self.is_running = False
             await self._on_stop()

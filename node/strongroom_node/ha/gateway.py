@@ -114,7 +114,7 @@ class Gateway:
         self._active_address = active_address
         self._traces = traces or RequestTraces()
         self.forwarded = 0
-        self.unknown = 0
+        self.unknown_outcomes = 0
 
     @property
     def active_term(self) -> int:
@@ -298,7 +298,7 @@ class Gateway:
                 return True
             if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.OWN:
                 return True
-            return required_index.forwards and required_index.index > self._log.applied_index
+            return required_index.should_forward and required_index.index > self._log.applied_index
         return self._select_node(request) in _NEEDS_ACTIVE_NODE
 
     async def _forward_request(self, request: Request) -> Response | None:
@@ -349,7 +349,7 @@ class Gateway:
         return response
 
     def _record_unknown_outcome(self) -> CommitUnknown:
-        self.unknown += 1
+        self.unknown_outcomes += 1
         return CommitUnknown("the active node did not report the outcome of the request")
 
     async def _forward_or_raise_unknown(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:

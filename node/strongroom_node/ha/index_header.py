@@ -25,10 +25,10 @@ _FIELD_COUNT: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class RequiredIndex:
-    """The index that a read requires. With `forwards`, the read is forwarded to the active node instead of waiting."""
+    """The index that a read requires. With `should_forward`, the read goes to the active node and does not wait."""
 
     index: int = 0
-    forwards: bool = False
+    should_forward: bool = False
 
 
 class ForeignIndex(PreconditionFailed):

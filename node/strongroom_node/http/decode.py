@@ -148,9 +148,9 @@ def build_request(
         data = fields
         if operation in LISTS and not path.endswith("/"):
             path += "/"
-    options = head.sender
+    options = head.options
     if options is None:
-        options = head.sender = parse_request_options(headers)
+        options = head.options = parse_request_options(headers)
     return Request(
         operation,
         path,

@@ -52,8 +52,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Group(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A named set of entities and groups. Members are stored in separate indexes, so that a group can be large.
 
-    `members_given` and `groups_given` distinguish an empty list from one that was never set. An external group has an
-    alias, and the auth method determines its members.
+    `is_entity_list_set` and `is_group_list_set` distinguish an empty list from one that was never set. An external
+    group has an alias, and the auth method determines its members.
     """
 
     id: str
@@ -65,8 +65,8 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     updated: int = 0
     modify_index: int = 1
     alias: Alias | None = None
-    members_given: bool = False
-    groups_given: bool = False
+    is_entity_list_set: bool = msgspec.field(name="members_given", default=False)
+    is_group_list_set: bool = msgspec.field(name="groups_given", default=False)
     policies_as_given: tuple[str, ...] = ()
     """The policies in the operator's spelling, if it differs. Without it, Terraform shows a perpetual diff."""
 

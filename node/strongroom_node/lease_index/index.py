@@ -37,12 +37,12 @@ _TIME_HEX_DIGITS: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class DueEntry:
-    """An index entry: the lease that is due at `at` (Unix seconds), and its key below `due/`.
+    """An index entry: the lease that is due at `due_time` (Unix seconds), and its key below `due/`.
 
     `token` is the salted token ID, or empty for a secret's lease.
     """
 
-    at: float
+    due_time: float
     lease_id: str
     token: str
     key: str

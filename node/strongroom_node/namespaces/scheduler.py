@@ -60,14 +60,14 @@ class NamespaceScheduler:
                 self._wake.clear()
                 self._sleeps_until = math.inf
                 try:
-                    next_at = await self.start_due_visits()
+                    next_due_time = await self.start_due_visits()
                 except StorageError as error:
                     _log.warning("namespace scheduler failed; retrying", error=type(error).__name__)
                     await asyncio.sleep(STORAGE_RETRY_SECONDS)
                     continue
-                self._sleeps_until = next_at
+                self._sleeps_until = next_due_time
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(min(IDLE_SECONDS_MAX, next_at - self._now())):
+                    async with asyncio.timeout(min(IDLE_SECONDS_MAX, next_due_time - self._now())):
                         await self._wake.wait()
         finally:
             await self._visits.stop()

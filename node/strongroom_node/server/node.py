@@ -96,7 +96,7 @@ class ServerNode:
         check_audit_files(self.config)
         self.failure: BaseException | None = None
         self.self_init_failure: str | None = None
-        self.ended = asyncio.Event()
+        self.shutdown_requested = asyncio.Event()
         self.is_locked = False
         self.listeners: list[Listener] = []
         self._connections_max = self._compute_connections_max()
@@ -240,14 +240,14 @@ class ServerNode:
     def _fail_self_init(self, reason: str) -> None:
         self.self_init_failure = reason
         _log.error("initialization failed; shutting down", reason=reason)
-        self.ended.set()
+        self.shutdown_requested.set()
 
     def fail(self, error: BaseException) -> None:
         """Shut down after a fatal storage error, instead of serving data that can no longer change."""
         if self.failure is None:
             self.failure = error
             _log.error("storage failed; shutting down", error=type(error).__name__, detail=str(error)[:200])
-        self.ended.set()
+        self.shutdown_requested.set()
 
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""

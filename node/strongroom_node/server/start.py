@@ -84,7 +84,7 @@ async def _serve_node(
     node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
     publishers = LoopSupervisor()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, node.ended.set)
+        loop.add_signal_handler(signal_number, node.shutdown_requested.set)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
     try:
         registrations = dict(create_publishers(node.config, create_state_reader(node.core), os.environ))
@@ -96,7 +96,7 @@ async def _serve_node(
             tuning.tune_interpreter()
             notify(READY)
             _print_banner(node, unseal_key, root_token, certificates)
-            await node.ended.wait()
+            await node.shutdown_requested.wait()
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)
     finally:
@@ -121,7 +121,7 @@ async def start_unless_stopped(node: ServerNode) -> str | None:
     """Start the node. Return None if a signal stops it before it is ready, such as while it waits for a KMS."""
     loop = asyncio.get_running_loop()
     start_task = loop.create_task(node.start())
-    stop_task = loop.create_task(node.ended.wait())
+    stop_task = loop.create_task(node.shutdown_requested.wait())
     try:
         await asyncio.wait((start_task, stop_task), return_when=asyncio.FIRST_COMPLETED)
         return await start_task if start_task.done() else None

@@ -202,7 +202,9 @@ class CoreSiteGate(SiteGate):
         """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
         tree = self._context.namespaces
         arrived_at = time.monotonic()
-        while token and self._context.current_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS:
+        while (
+            token and self._context.caught_up_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS
+        ):
             token_namespace = tree.store.find_by_suffix(token)
             runtime = tree.root if token_namespace is None else tree.open(token_namespace.namespace.id)
             if runtime.components.tokens.lookup(token) is not None:

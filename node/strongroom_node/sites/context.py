@@ -74,7 +74,7 @@ class SiteContext:
         self.require_active = namespaces.node.require_active
         self.store = SiteStore(self.barrier, is_restoring=self._is_restoring)
         self.contacts: dict[str, Contact] = {}
-        self.current_at = -math.inf
+        self.caught_up_at = -math.inf
         """The monotonic time before which this secondary has all writes that the primary acknowledged."""
         self.problem = ""
         """Why this secondary is not making progress."""
@@ -98,12 +98,14 @@ class SiteContext:
     @property
     def lag_seconds(self) -> float:
         """Return the age of the latest state of the primary that this node is known to have; infinite if unknown."""
-        return time.monotonic() - self.current_at
+        return time.monotonic() - self.caught_up_at
 
     @property
     def cluster_format(self) -> int:
         """Return the latest format that all nodes of this site read."""
-        return next((number for number in range(LATEST_FORMAT, 1, -1) if self.barrier.cluster_reads(number)), 1)
+        return next(
+            (number for number in range(LATEST_FORMAT, 1, -1) if self.barrier.cluster_supports_format(number)), 1
+        )
 
     def get_contact(self, link_id: str) -> Contact:
         """Return the record of a link's last exchanges."""

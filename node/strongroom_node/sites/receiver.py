@@ -92,7 +92,7 @@ class LogReceiver:
             self._consecutive_copies = 0
             context.problem = ""
             if shipment.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
-                context.current_at = max(context.current_at, sent_at)
+                context.caught_up_at = max(context.caught_up_at, sent_at)
         return shipment
 
     async def _run_iteration(self) -> float:

@@ -84,7 +84,7 @@ class ReplicationService:
 
     def on_unsealed(self) -> None:
         """Load the role before any request is handled. A primary holds requests back until `query_other_sites`."""
-        self.context.current_at = -math.inf
+        self.context.caught_up_at = -math.inf
         self.context.started_time = self.context.now()
         self.store.reload()
         self.gate.set_starting(is_starting=self.store.state.phase is Phase.RUNNING)
@@ -145,7 +145,7 @@ class ReplicationService:
         upstream = state.links.get(state.upstream)
         previous_upstream = previous.links.get(previous.upstream)
         if (upstream and upstream.peer_keys) != (previous_upstream and previous_upstream.peer_keys):
-            context.current_at = -math.inf
+            context.caught_up_at = -math.inf
             self.receiver.reset()
         if state.mode != previous.mode and self._lifecycle.is_tracking_leadership:
             self.operation_tokens.reset()
@@ -217,6 +217,6 @@ class ReplicationService:
                 await gateway.obtain_read_index()  # the lag applies to this node once it has the same entries
             if response.status == 200:
                 active = msgpack.decode(response.body, type=ActiveStatus)
-                context.current_at = max(context.current_at, sent_at - active.lag_seconds)
+                context.caught_up_at = max(context.caught_up_at, sent_at - active.lag_seconds)
                 context.problem = active.problem
                 context.contacts = active.contacts

@@ -27,7 +27,7 @@ async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSys
         "mount": configured.mount.path,
         "connection": configured.name,
         "state": system.state,
-        "since": format_timestamp(system.since),
+        "since": format_timestamp(system.state_changed_at),
         "error": system.error,
         "next_try": None if system.next_probe_time is None else format_timestamp(system.next_probe_time),
         "requests_waiting": system.requests_waiting,

@@ -31,7 +31,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
     }
     counts = {
         "ha.rpc.client.forward.errors": lambda: stats.forwards_failed,
-        "ha.rpc.client.forward.unknown": lambda: cluster.gateway.unknown,
+        "ha.rpc.client.forward.unknown": lambda: cluster.gateway.unknown_outcomes,
         "raft.apply": lambda: stats.proposed,
         "raft.apply.refused": lambda: stats.rejected,
         "raft.apply.undecided": lambda: stats.undecided,
@@ -101,8 +101,8 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
             continue
         labels = (("snapshot_config_name", name),)
         status = schedules.get_status(name)
-        if status.ended:
-            yield MetricReading("autosnapshots.last.success.time", int(status.ended), labels)
+        if status.finished_at:
+            yield MetricReading("autosnapshots.last.success.time", int(status.finished_at), labels)
             yield MetricReading("autosnapshots.last.verified.time", int(status.passed_at), labels)
         if name not in schedules.usage:
             continue

@@ -153,7 +153,9 @@ class TokenStore:
         Expired tokens that are still stored are found at the start of the expiration index instead.
         """
         now = self.now()
-        expired_keys = {due.token for due in self._index.list_due(OMITTED_EXPIRED_TOKENS_MAX, now) if due.at <= now}
+        expired_keys = {
+            due.token for due in self._index.list_due(OMITTED_EXPIRED_TOKENS_MAX, now) if due.due_time <= now
+        }
         names = self._view.list_page("accessor", after=after, limit=limit)
         accessors = []
         for name in names:

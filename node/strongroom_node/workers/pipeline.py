@@ -202,7 +202,7 @@ class WorkerResponder(Responder):
             (path.endswith(_TENANT_STREAMING_SUFFIXES) or _STREAMING_INFIX in path)
             and self._is_tenant_stream(head, path)
         ):
-            if not head.knows_chunks:  # without chunking, a truncated response would look complete
+            if not head.supports_chunked:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
             start = serialize_request(head, body if upload is None else None)
             return self._pass_through(connection, start + connection.detach_transport())

@@ -55,7 +55,7 @@ class Barrier:
         is_format_readable: Callable[[int], bool] = lambda _number: True,
     ) -> None:
         self.backend = backend
-        self.cluster_reads = is_format_readable
+        self.cluster_supports_format = is_format_readable
         self.checked = RecordCache()
         self.in_flight = Overlay()
         self.root_view = StorageView(self, "")
@@ -79,7 +79,9 @@ class Barrier:
 
     def is_format_readable(self, number: int) -> bool:
         """Return whether every node of the cluster, and every reader outside it, can read a record format."""
-        return self.cluster_reads(number) and all(reads_format(number) for reads_format in self._format_checks)
+        return self.cluster_supports_format(number) and all(
+            reads_format(number) for reads_format in self._format_checks
+        )
 
     def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:
         """Run `hook` at the end of each transaction that writes below `TENANT_PREFIX`. It may write more, or raise."""

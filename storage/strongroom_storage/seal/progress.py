@@ -120,7 +120,7 @@ class RekeyProgress:
     that the rekey was started with a token, so canceling or replacing it also requires one.
     """
 
-    order: RekeyParameters  # the parameters that the operator requested
+    parameters: RekeyParameters
     nonce: str
     shares: ShareCollector = field(default_factory=ShareCollector)
     verification_nonce: str = NO_NONCE
@@ -169,7 +169,7 @@ class RekeyProgress:
                 f'incorrect nonce supplied; nonce for this verify operation is "{self.verification_nonce}"'
             )
         return _collect_share(
-            self.verified, share, self.order.plan.threshold, "verify operation", is_authenticated=is_authenticated
+            self.verified, share, self.parameters.plan.threshold, "verify operation", is_authenticated=is_authenticated
         )
 
     def matches(self, key: bytes) -> bool:

@@ -263,7 +263,7 @@ def test_admission_rejects_voters_duplicate_addresses_older_versions_and_a_full_
     with pytest.raises(JoinRejected, match="a different node"):
         require_admissible(MEMBERS, JoinCandidate("n4", "10.0.0.2:8201"))
     upgraded = replace(MEMBERS, format=2)
-    require_admissible(upgraded, replace(CANDIDATE, reads=2))
+    require_admissible(upgraded, replace(CANDIDATE, max_format=2))
     with pytest.raises(JoinRejected, match="older version"):
         require_admissible(upgraded, CANDIDATE)
     full = Members({f"m{number}": f"10.0.1.{number}:1" for number in range(64)})

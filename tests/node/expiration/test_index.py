@@ -17,7 +17,7 @@ async def test_listener_is_notified_of_every_due_time(harness):
 async def test_due_entries_are_ordered_by_time(harness):
     for ttl in (50, 10, 30):
         await harness.token(ttl=ttl)
-    times = [due.at - harness.clock() for due in harness.index.list_due(10)]
+    times = [due.due_time - harness.clock() for due in harness.index.list_due(10)]
     assert [round(time) for time in times] == [10, 30, 50]
     assert len(harness.index.list_due(2)) == 2
     assert len(harness.index.list_due(10, until=harness.clock() + 11)) == 2  # the due entry and the next one

@@ -13,11 +13,11 @@ def build_due_entry(at, name="x"):
 def test_plan_returns_the_due_entries_and_the_next_due_time():
     page = [build_due_entry(1), build_due_entry(2), build_due_entry(3.5)]
     plan = plan_revocations(page, 2.0, 10)
-    assert ([entry.at for entry in plan.due], plan.next_at, plan.is_complete) == ([1, 2], 3.5, True)
+    assert ([entry.due_time for entry in plan.due], plan.next_due_time, plan.is_complete) == ([1, 2], 3.5, True)
     plan = plan_revocations(page, 9.0, 2)
-    assert ([entry.at for entry in plan.due], plan.is_complete) == ([1, 2], False)
-    assert plan_revocations([], 2.0, 10).next_at is None
-    assert plan_revocations([build_due_entry(5)], 2.0, 10).next_at == 5
+    assert ([entry.due_time for entry in plan.due], plan.is_complete) == ([1, 2], False)
+    assert plan_revocations([], 2.0, 10).next_due_time is None
+    assert plan_revocations([build_due_entry(5)], 2.0, 10).next_due_time == 5
 
 
 @pytest.mark.integration
@@ -26,11 +26,11 @@ def test_plan_matches_the_reference_model(times, now, limit):
     times = sorted(times)
     plan = plan_revocations([build_due_entry(at) for at in times[: limit + 1]], now, limit)
     expired = [at for at in times if at <= now]
-    assert [entry.at for entry in plan.due] == expired[:limit]
+    assert [entry.due_time for entry in plan.due] == expired[:limit]
     assert plan.is_complete == (len(expired) <= limit)
     if plan.is_complete and len(times) <= limit:
         later = [at for at in times if at > now]
-        assert plan.next_at == (later[0] if later else None)
+        assert plan.next_due_time == (later[0] if later else None)
 
 
 def test_retries_back_off_and_then_run_daily():

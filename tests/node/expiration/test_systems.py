@@ -40,8 +40,8 @@ class Outage:
 async def run_until(harness, end):
     """Run the expiration worker at each due time until `end`."""
     while harness.clock() < end:
-        next_at = await revoke_all_due(harness.worker)
-        harness.clock.now = max(harness.clock(), min(end, next_at))
+        next_due_time = await revoke_all_due(harness.worker)
+        harness.clock.now = max(harness.clock(), min(end, next_due_time))
     await revoke_all_due(harness.worker)
 
 

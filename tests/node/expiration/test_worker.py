@@ -23,8 +23,8 @@ async def test_sweep_revokes_expired_leases_and_returns_the_next_due_time(harnes
     _, entry = await harness.token(ttl=DAY)
     first = (await harness.lease(entry, ttl=100)).secret.lease_id
     second = (await harness.lease(entry, ttl=200)).secret.lease_id
-    next_at = await revoke_all_due(harness.worker)
-    assert next_at == pytest.approx(harness.clock() + 100, abs=0.002)
+    next_due_time = await revoke_all_due(harness.worker)
+    assert next_due_time == pytest.approx(harness.clock() + 100, abs=0.002)
     harness.clock.advance(100)
     await revoke_all_due(harness.worker)
     assert harness.revoked == [first]
@@ -60,12 +60,12 @@ async def test_lease_becomes_irrevocable_after_six_failed_attempts(harness):
     harness.clock.advance(10.002)
     delays = []
     for _ in range(20):
-        next_at = await revoke_all_due(harness.worker)
+        next_due_time = await revoke_all_due(harness.worker)
         lease = harness.leases.get(lease_id)
         if lease.is_irrevocable:
             break
-        delays.append(round(next_at - harness.clock()))
-        harness.clock.now = next_at
+        delays.append(round(next_due_time - harness.clock()))
+        harness.clock.now = next_due_time
         harness.attach()  # the count is in the store, not in the process
     assert delays == [10, 20, 40, 80, 160]
     assert lease.attempts == 6
@@ -364,8 +364,8 @@ async def test_corrupt_record_does_not_block_other_expirations(harness):
             tx.put(key, b"\xff")
     await tx.commit()
     harness.clock.advance(11)
-    next_at = await revoke_all_due(harness.worker)
-    assert next_at > harness.clock() + 60
+    next_due_time = await revoke_all_due(harness.worker)
+    assert next_due_time > harness.clock() + 60
     assert harness.revoked == [good]
     assert harness.tokens.get_stored(expiring.key) is None
 

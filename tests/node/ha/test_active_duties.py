@@ -54,7 +54,7 @@ async def test_duties_are_running_when_start_returns_on_an_active_node() -> None
     harness = DutiesHarness(LeadershipState.ACTIVE)
     await harness.activity.start()
     assert harness.events == ["begin"]
-    assert harness.activity.is_on_duty
+    assert harness.activity.is_running
     await harness.activity.stop()
     assert harness.events == ["begin", "end"]
     await harness.activity.stop()
@@ -66,7 +66,7 @@ async def test_start_propagates_a_failure_of_the_duties() -> None:
     with pytest.raises(ValueError, match="broken"):
         await harness.activity.start()
     await harness.activity.stop()
-    assert not harness.activity.is_on_duty
+    assert not harness.activity.is_running
 
 
 async def test_active_duties_start_and_stop_with_leadership() -> None:
@@ -94,7 +94,7 @@ async def test_duties_are_retried_after_a_not_active_error_while_the_node_still_
     await harness.activity.start()
     harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end", "begin")  # the log still reports active, so they are retried
-    assert harness.activity.is_on_duty
+    assert harness.activity.is_running
     await harness.activity.stop()
 
 

@@ -379,7 +379,7 @@ async def test_unknown_forward_outcome_is_reported_and_not_retried() -> None:
     with pytest.raises(CommitUnknown):
         await harness.request("update")
     assert harness.events == ["forward"]
-    assert harness.gateway.unknown == 1
+    assert harness.gateway.unknown_outcomes == 1
 
 
 @pytest.mark.integration

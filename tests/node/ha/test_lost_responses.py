@@ -162,7 +162,7 @@ async def test_partially_executed_request_has_an_unknown_outcome(node) -> None:
     with pytest.raises(CommitUnknown):
         await standby.request("update", "kv/data/x", {"data": {}}, created.auth.client_token)
     assert standby.forward_count == 1
-    assert standby.gateway.unknown == 1
+    assert standby.gateway.unknown_outcomes == 1
 
 
 async def test_outcome_is_unknown_without_a_new_leader(node, monkeypatch) -> None:

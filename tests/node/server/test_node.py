@@ -134,7 +134,7 @@ async def test_node_headers_are_sent_only_if_enabled(tmp_path):
 async def test_journal_failure_stops_the_node_and_only_the_first_failure_is_recorded(dev):
     dev.fail(JournalCorrupt("the disk is gone"))
     dev.fail(OSError("later"))
-    assert dev.ended.is_set()
+    assert dev.shutdown_requested.is_set()
     assert str(dev.failure) == "the disk is gone"
 
 

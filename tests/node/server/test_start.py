@@ -224,7 +224,7 @@ class StartingNode:
     """A node whose start waits for an external system."""
 
     def __init__(self):
-        self.ended = asyncio.Event()
+        self.shutdown_requested = asyncio.Event()
         self.result = asyncio.get_running_loop().create_future()
         self.was_cancelled = False
 
@@ -238,7 +238,7 @@ class StartingNode:
 
 async def test_blocked_start_is_cancelled_by_a_stop():
     node = StartingNode()
-    asyncio.get_running_loop().call_soon(node.ended.set)
+    asyncio.get_running_loop().call_soon(node.shutdown_requested.set)
     assert await start_unless_stopped(node) is None
     assert node.was_cancelled
 

@@ -150,7 +150,7 @@ class Pair:
     async def converge(self, primary, secondary):
         """Wait until the secondary streams, is fresh, and has exactly the primary's shared records."""
         context, now = secondary.core.replication.context, time.monotonic()
-        await self.until(lambda: secondary.phase == "stream-wals" and context.current_at >= now)
+        await self.until(lambda: secondary.phase == "stream-wals" and context.caught_up_at >= now)
         await self.until(lambda: secondary.read_records() == primary.read_records())
 
     async def partition(self):

@@ -97,7 +97,7 @@ async def test_replayed_request_is_not_executed_again(pair):
 async def test_replication_needs_its_storage_format_on_all_nodes(pair, monkeypatch):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
-    monkeypatch.setattr(pair.west.store.barrier, "cluster_reads", lambda number: number <= 2)
+    monkeypatch.setattr(pair.west.store.barrier, "cluster_supports_format", lambda number: number <= 2)
     await assert_rejected(pair, "enable", pair.west, token, "upgrade all of them")
     assert "upgrade all of them" in await pair.west.reject_dr("primary/enable")
 
@@ -105,7 +105,7 @@ async def test_replication_needs_its_storage_format_on_all_nodes(pair, monkeypat
 async def test_a_secondary_on_an_older_format_blocks_the_format_upgrade_of_the_primary(pair, monkeypatch):
     monkeypatch.setattr(SiteContext, "cluster_format", 3)
     await pair.link()
-    monkeypatch.setattr(pair.east.store.barrier, "cluster_reads", lambda number: number <= 4)
+    monkeypatch.setattr(pair.east.store.barrier, "cluster_supports_format", lambda number: number <= 4)
     view = pair.east.store.barrier.root_view
     assert (view.is_format_readable(3), view.is_format_readable(4)) == (True, False)
     monkeypatch.setattr(SiteContext, "cluster_format", 4)

@@ -109,7 +109,7 @@ async def test_stale_or_fenced_site_accepts_tokens_of_the_primary_only_for_failo
     monkeypatch.setattr(admission, "INDEX_TIMEOUT_SECONDS", 0)
     await pair.link()
     await pair.partition()
-    west.core.replication.context.current_at -= 3600
+    west.core.replication.context.caught_up_at -= 3600
     requests = (
         ("read", "sys/storage/raft/snapshot"),
         ("read", "sys/config/state/sanitized"),
@@ -183,7 +183,7 @@ async def test_subscriber_resumes_on_a_secondary_until_the_secondary_is_stale(pa
         assert await west.read(metadata["data_path"], headers={"X-Vault-Index": metadata["vault_index"]})
         assert metadata["path"] == "kv/data/b"
         await pair.partition()
-        west.core.replication.context.current_at -= 3600
+        west.core.replication.context.caught_up_at -= 3600
         assert await subscriber.expect_close() == 1013
 
 
@@ -310,7 +310,7 @@ async def test_pulls_from_a_demoted_primary_do_not_reset_the_staleness_of_a_seco
                 await pair.until(lambda held=held: held)
 
     await wait_for_pulls()
-    west.core.replication.context.current_at -= 3600
+    west.core.replication.context.caught_up_at -= 3600
     await wait_for_pulls()
     assert isinstance(await west.expect_error("read", "kv/config", token=""), NoActiveNode)
 

@@ -75,7 +75,7 @@ async def test_runbooks_work_without_a_token_once_the_ceremony_allows_unauthenti
 
     await pair.link()
     await pair.partition()
-    west.core.replication.context.current_at -= 3600
+    west.core.replication.context.caught_up_at -= 3600
     token = await generate_operation_token(west)
     for line in read_runbook("Disaster"):
         assert (result := await cli(line, VAULT_TOKEN=token)).code == 0, result

@@ -58,7 +58,7 @@ def create_site(phase, link=LINK, **fields):
         store=MemorySiteStore(replace(state, **fields)),
         site_id="east",
         cluster_format=3,
-        current_at=-math.inf,
+        caught_up_at=-math.inf,
         now=lambda: NOW,
         get_contact=lambda _link_id: SimpleNamespace(),
         get_keyring=lambda: None,
@@ -215,14 +215,14 @@ async def test_only_a_shipment_that_reaches_the_end_of_the_log_resets_the_stalen
     site = create_site(Phase.STREAMING)
     await pull(site, replace(SHIPMENT, is_complete=is_complete))
     assert site.store.progress == Progress(SHIPMENT.position, NOW if is_complete else 0.0)
-    assert math.isfinite(site.current_at) == is_complete
+    assert math.isfinite(site.caught_up_at) == is_complete
 
 
 async def test_staleness_is_measured_from_when_the_pull_was_sent(monkeypatch):
     site, times = create_site(Phase.STREAMING), [1.0]
     monkeypatch.setattr("strongroom_node.sites.receiver.time", SimpleNamespace(monotonic=lambda: times[-1]))
     await pull(site, SHIPMENT, lambda: times.append(2.0))
-    assert site.current_at == 1.0
+    assert site.caught_up_at == 1.0
 
 
 @pytest.mark.parametrize(
@@ -239,7 +239,7 @@ async def test_shipment_and_its_keyring_are_discarded_if_the_site_changed_during
         site.store.progress = Progress(Position(index=index))
 
     assert not (await pull(site, replace(SHIPMENT, keyring=b"next"), change)).is_complete
-    assert (site.store.progress.position.index, site.current_at) == (index, -math.inf)
+    assert (site.store.progress.position.index, site.caught_up_at) == (index, -math.inf)
 
 
 async def test_promotion_supersedes_the_fencing_timeline_and_drops_the_operation_token():

@@ -40,7 +40,7 @@ async def node(tmp_path):
         store=store,
         autopilot=Autopilot(),
         auto_snapshots=SimpleNamespace(names=list),
-        gateway=SimpleNamespace(unknown=3),
+        gateway=SimpleNamespace(unknown_outcomes=3),
         is_active=True,
     )
     await store.close()

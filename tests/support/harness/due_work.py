@@ -4,9 +4,9 @@
 async def revoke_all_due(worker):
     """Revoke what is due in an expiration worker, and run its tasks. Return the next due time, or None."""
     while True:
-        next_at = await worker.scan_due()
+        next_due_time = await worker.scan_due()
         if not (await worker.systems.running.join() or await worker._tasks.running.join()):
-            return next_at
+            return next_due_time
 
 
 async def visit_all_due(scheduler):

@@ -104,9 +104,9 @@ class FollowerReplication:
 
     def send_deferred_ack(self) -> None:
         """Send the deferred acknowledgment after a journal sync."""
-        if self._deferred_ack.due is None:
+        if self._deferred_ack.pending is None:
             return
-        peer, term, verified, round_number = self._deferred_ack.due
+        peer, term, verified, round_number = self._deferred_ack.pending
         durable = self._context.journal.durable_index
         if term != self._raft.term or verified <= durable:
             self._deferred_ack.drop()

@@ -64,7 +64,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     bounds: dict[str, tuple[str, ...]] = {}
     principals: tuple[str, ...] = ()
     principal_ids: tuple[str, ...] = ()
-    resolves_ids: bool = True
+    resolve_unique_ids: bool = msgspec.field(name="resolves_ids", default=True)
     inferred_entity_type: str = ""
     inferred_aws_region: str = ""
     allow_instance_migration: bool = False

@@ -126,7 +126,7 @@ def _role_names_principal(role: Role, principal: IAMPrincipal, arn: str, user_id
 
     The ARN is either the canonical one, because session ARNs have no path, or a user's full ARN.
     """
-    if role.resolves_ids:
+    if role.resolve_unique_ids:
         return user_id in role.principal_ids
     return principal.canonical_arn in role.principals or arn in role.principals
 

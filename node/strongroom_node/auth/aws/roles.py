@@ -46,7 +46,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
         "auth_type": role.auth_type,
         "bound_iam_principal_arn": role.principals,
         "bound_iam_principal_id": role.principal_ids,
-        "resolve_aws_unique_ids": role.resolves_ids,
+        "resolve_aws_unique_ids": role.resolve_unique_ids,
         "role_id": role.role_id,
         **{name: role.bounds.get(name, ()) for name in INSTANCE_CONSTRAINTS},
         **{name: getattr(role, name) for name in _COPIED_FIELDS},
@@ -59,7 +59,7 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
     before = ROLES.find(engine, request)
     role = _update_role(before, request)
     ids = role.principal_ids
-    if request.has("bound_iam_principal_arn") or before is None or before.resolves_ids != role.resolves_ids:
+    if request.has("bound_iam_principal_arn") or before is None or before.resolve_unique_ids != role.resolve_unique_ids:
         ids = await _resolve_unique_ids(engine, role)
 
     def apply_resolved_ids(current_role: Role | None, _request: Request) -> Role:
@@ -74,7 +74,7 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
 async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, ...]:
     """Return the unique IDs of the bound principals, so that one recreated under the same name does not match."""
     ids = []
-    for arn in role.principals if role.resolves_ids else ():
+    for arn in role.principals if role.resolve_unique_ids else ():
         if not is_wildcard(arn):
             principal = parse_arn(arn)
             try:
@@ -101,8 +101,8 @@ def _update_role(before: Role | None, request: Request) -> Role:
     if request.has("bound_iam_principal_arn"):
         changes["principals"] = tuple(request.fields["bound_iam_principal_arn"])
     if request.has("resolve_aws_unique_ids"):
-        changes["resolves_ids"] = request.fields["resolve_aws_unique_ids"]
-        if before is not None and before.resolves_ids and not changes["resolves_ids"]:
+        changes["resolve_unique_ids"] = request.fields["resolve_aws_unique_ids"]
+        if before is not None and before.resolve_unique_ids and not changes["resolve_unique_ids"]:
             raise BadRequest("changing resolve_aws_unique_ids from true to false is not allowed")
     role = msgspec.structs.replace(role, token=parse_token_params(request, role.token), **changes)
     validate_role(role)

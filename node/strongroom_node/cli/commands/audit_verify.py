@@ -126,5 +126,5 @@ is the last record whose hash is stored in the cluster; each node stores its lat
     ),
     arguments_min=1,
     arguments_max=MANY,
-    completes="files",
+    argument_completion="files",
 )

@@ -228,7 +228,7 @@ GET: Final = Command(
     flags=(*OUTPUT, MOUNT, Flag("version", "The version to read.", kind="int", section=_SECTION)),
     arguments_min=1,
     arguments_max=1,
-    completes="paths",
+    argument_completion="paths",
 )
 PUT: Final = Command(
     "[options] KEY [DATA]",
@@ -251,7 +251,7 @@ PUT: Final = Command(
     arguments_min=1,
     arguments_max=MANY,
     needs_data=True,
-    completes="paths",
+    argument_completion="paths",
 )
 PATCH: Final = Command(
     "[options] KEY [DATA]",
@@ -275,7 +275,7 @@ PATCH: Final = Command(
     arguments_min=1,
     arguments_max=MANY,
     needs_data=True,
-    completes="paths",
+    argument_completion="paths",
 )
 LIST: Final = Command(
     "[options] PATH",
@@ -285,5 +285,5 @@ LIST: Final = Command(
     _list_secrets,
     flags=(FORMAT, MOUNT),
     arguments_max=1,
-    completes="paths",
+    argument_completion="paths",
 )

@@ -121,7 +121,7 @@ WRITE: Final = Command(
     _write_policy,
     arguments_min=2,
     arguments_max=2,
-    completes="files",
+    argument_completion="files",
 )
 LIST: Final = Command("[options]", "Lists the names of the policies.", _list_policies, flags=(FORMAT,))
 DELETE: Final = Command(
@@ -142,5 +142,5 @@ FMT: Final = Command(
     arguments_min=1,
     arguments_max=1,
     has_client=False,
-    completes="files",
+    argument_completion="files",
 )

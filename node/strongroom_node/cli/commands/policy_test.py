@@ -81,5 +81,5 @@ The exit code is 1 if an assertion fails or a file is invalid.
     arguments_min=1,
     arguments_max=MANY,
     has_client=False,
-    completes="files",
+    argument_completion="files",
 )

@@ -205,7 +205,7 @@ SAVE: Final = Command(
     _save_snapshot,
     flags=(FORMAT,),
     arguments_max=MANY,
-    completes="files",
+    argument_completion="files",
 )
 RESTORE: Final = Command(
     "[options] FILE",
@@ -220,7 +220,7 @@ RESTORE: Final = Command(
         ),
     ),
     arguments_max=MANY,
-    completes="files",
+    argument_completion="files",
 )
 INSPECT: Final = Command(
     "[options] FILE",
@@ -238,5 +238,5 @@ INSPECT: Final = Command(
     ),
     arguments_max=MANY,
     has_client=False,
-    completes="files",
+    argument_completion="files",
 )

@@ -146,5 +146,5 @@ Exit codes: 0 good, 1 bad or a usage error, 2 not verified.""",
         Flag("unseal-keys", "Prompt for unseal keys, or read one per line from standard input.", kind="bool"),
     ),
     arguments_max=1,
-    completes="files",
+    argument_completion="files",
 )

@@ -6,24 +6,26 @@ from typing import Final, NamedTuple
 class SettingSpec(NamedTuple):
     """A configuration path, or with a trailing slash a directory of roles, relative to the mount.
 
-    `secret` names a field that the source does not return. It is needed if the field `secret_if` is set, or always if
-    that is empty. With `is_manual`, the target needs it in every write, so the setting is then left to the operator.
-    `absent_means` has fields that the source omits when they have these values. `absent_error` is part of the
-    message of the 400 that a server returns instead of a 404 for a configuration that was never written.
+    `secret` names a field that the source does not return. It is needed if the field `secret_required_if` is set, or
+    always if that is empty. With `is_manual`, the target needs it in every write, so the setting is then left to the
+    operator. `omitted_defaults` has fields that the source omits when they have these values. `not_configured_error` is
+    part of the message of the 400 that a server returns instead of a 404 for a configuration that was never written.
     """
 
     path: str
     kind: str = "roles"
     secret: str = ""
-    secret_if: str = ""
+    secret_required_if: str = ""
     is_manual: bool = False
     list_path: str = ""
-    absent_means: tuple[tuple[str, object], ...] = ()
-    absent_error: str = ""
+    omitted_defaults: tuple[tuple[str, object], ...] = ()
+    not_configured_error: str = ""
 
 
-def _declare_config(path: str, secret: str = "", secret_if: str = "", *, is_manual: bool = False) -> SettingSpec:
-    return SettingSpec(path, "configurations", secret, secret_if, is_manual)
+def _declare_config(
+    path: str, secret: str = "", secret_required_if: str = "", *, is_manual: bool = False
+) -> SettingSpec:
+    return SettingSpec(path, "configurations", secret, secret_required_if, is_manual)
 
 
 _ROLE: Final = SettingSpec("role/")
@@ -31,14 +33,14 @@ _ROLES: Final = SettingSpec("roles/")
 _KUBERNETES_CONFIG: Final = _declare_config(
     "config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True
 )._replace(
-    absent_means=(("token_reviewer_jwt_set", True),)  # older servers omit this field
+    omitted_defaults=(("token_reviewer_jwt_set", True),)  # older servers omit this field
 )
 _CONSUL_CONFIG: Final = _declare_config("config/access", "token", is_manual=True)._replace(
-    absent_error="haven't been configured"
+    not_configured_error="haven't been configured"
 )
 
 AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
-    "approle": (SettingSpec("role/", secret="secret IDs", secret_if="bind_secret_id"),),
+    "approle": (SettingSpec("role/", secret="secret IDs", secret_required_if="bind_secret_id"),),
     "aws": (
         _declare_config("config/client", "secret_key", "access_key", is_manual=True),
         _declare_config("config/identity"),
@@ -64,7 +66,7 @@ AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
         SettingSpec("users/", "users"),
     ),
     "radius": (_declare_config("config", "secret", is_manual=True), SettingSpec("users/", "users")),
-    "token": (SettingSpec("roles/", absent_means=(("token_num_uses", 0), ("token_bound_cidrs", ()))),),
+    "token": (SettingSpec("roles/", omitted_defaults=(("token_num_uses", 0), ("token_bound_cidrs", ()))),),
     "userpass": (SettingSpec("users/", "users", "the user's password"),),
 }
 

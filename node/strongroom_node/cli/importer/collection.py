@@ -19,14 +19,14 @@ class NotImportable(Exception):
 class Migration:
     """The state that all collections of one round share.
 
-    `support` is the target's response to `sys/import`. `accessors` maps the source's mount accessors to the
+    `target_capabilities` is the target's response to `sys/import`. `accessors` maps the source's mount accessors to the
     target's. `omissions` collects pairs of a path and what cannot be imported there. `copied_digests` outlives the
     round: it has the SHA-256 of each KV v2 version that this process has copied, by path, number and creation time.
     """
 
     source: ReadOnlyServer
     target: TargetServer
-    support: Body
+    target_capabilities: Body
     copied_digests: dict[tuple[str, int, int], bytes]
     accessors: dict[str, str] = field(default_factory=dict)
     omissions: set[tuple[str, str]] = field(default_factory=set)

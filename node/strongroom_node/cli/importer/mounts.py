@@ -94,7 +94,9 @@ class Mounts(Collection):
     def check_importable(self, name: str, source: Body, target: Body | None) -> None:
         """Reject a type that the target does not have, and a path that it uses for another type."""
         mount_type = self._source_table[name]["type"]
-        supported_types = self.migration.support["auth_types" if name.startswith("auth/") else "secret_types"]
+        supported_types = self.migration.target_capabilities[
+            "auth_types" if name.startswith("auth/") else "secret_types"
+        ]
         if name != TOKEN_PATH and mount_type not in supported_types:
             raise NotImportable(f"the type {mount_type} is not supported")
         if target is not None and target["type"] != source["type"]:

@@ -70,11 +70,11 @@ class ACLPolicies(PasswordPolicies):
             )
 
     def _is_enforced_on_target(self, keys: list[str]) -> bool:
-        return set(keys) <= set(self.migration.support.get("enforced_policy_keys", ()))
+        return set(keys) <= set(self.migration.target_capabilities.get("enforced_policy_keys", ()))
 
     def is_default(self, name: str, target: Body) -> bool:
         """Return whether this is the default policy as the target created it."""
-        return name == "default" and target["policy"] == self.migration.support["default_policy"]
+        return name == "default" and target["policy"] == self.migration.target_capabilities["default_policy"]
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Write the translated text."""

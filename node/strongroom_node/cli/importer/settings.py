@@ -94,20 +94,26 @@ class Settings(Collection):
         try:
             document = await self._read_document(server, name)
         except ItemFailed as error:
-            if self._spec.absent_error and error.status == 400 and self._spec.absent_error in str(error):
+            if (
+                self._spec.not_configured_error
+                and error.status == 400
+                and self._spec.not_configured_error in str(error)
+            ):
                 return None
             raise
         if document is None:
             return None
         if server is self.migration.source and self._needs_secret(document) and not self._spec.is_manual:
             self.omit(name, f"{self._spec.secret}: not returned by the source, so set it on the target")
-        return dict(self._spec.absent_means) | document
+        return dict(self._spec.omitted_defaults) | document
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
         return await server.read(self.prefix + name)
 
     def _needs_secret(self, source: Body) -> bool:
-        return bool(self._spec.secret and (not self._spec.secret_if or source.get(self._spec.secret_if)))
+        return bool(
+            self._spec.secret and (not self._spec.secret_required_if or source.get(self._spec.secret_required_if))
+        )
 
     async def _load_fields(self, name: str) -> dict[str, str]:
         if self._fields is None:

@@ -56,7 +56,7 @@ class Rekey:
         """Return the progress of the rekey. Raises Sealed."""
         self._require_unsealed()
         progress = self._progress
-        parameters = RekeyParameters(NO_PLAN) if progress is None else progress.order
+        parameters = RekeyParameters(NO_PLAN) if progress is None else progress.parameters
         status = {
             "nonce": "" if progress is None else progress.nonce,
             "started": progress is not None,
@@ -157,8 +157,8 @@ class Rekey:
         return {
             "nonce": progress.verification_nonce,
             "started": progress.is_verifying,
-            "t": progress.order.plan.threshold,
-            "n": progress.order.plan.shares,
+            "t": progress.parameters.plan.threshold,
+            "n": progress.parameters.plan.shares,
             "progress": len(progress.verified),
         }
 
@@ -228,14 +228,14 @@ class Rekey:
         if shares is None:
             return self.get_verification_status()
         try:
-            key = combine_shares(shares, progress.order.plan.threshold)
+            key = combine_shares(shares, progress.parameters.plan.threshold)
         except ShareInvalid as error:
             _reset_verification_nonce(progress)
             raise BadRequest(f"failed to compute key for verification: {error}") from error
         if not progress.matches(key):
             _reset_verification_nonce(progress)
             raise BadRequest("rekey verification failed; incorrect key shares supplied")
-        await self._commit_new_key(key, progress.order.plan)
+        await self._commit_new_key(key, progress.parameters.plan)
         self.reset()
         return {"nonce": nonce, "complete": True}
 
@@ -271,7 +271,7 @@ class Rekey:
 
     async def _generate_new_key(self, progress: RekeyProgress) -> dict[str, Any]:
         """Generate the new key after authentication, and either put it into effect or await its verification."""
-        key_store, parameters = self._key_store, progress.order
+        key_store, parameters = self._key_store, progress.parameters
         new_key = key_store.generate_key()
         returns_shares = self._is_recovery or not key_store.seal.stores_keys
         shares = split_key(new_key, parameters.plan, key_store.entropy) if returns_shares else []
@@ -316,7 +316,7 @@ class Rekey:
             await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, encrypted_shares: Sequence[bytes]) -> None:
-        keys = group_by_fingerprint(progress.order.pgp_fingerprints, encrypted_shares)
+        keys = group_by_fingerprint(progress.parameters.pgp_fingerprints, encrypted_shares)
         with translate_errors():
             with self._key_store.barrier.view(BACKUP_PREFIX).transaction() as tx:
                 tx.put(self._backup_name, codec.pack({"nonce": progress.nonce, "keys": keys}))

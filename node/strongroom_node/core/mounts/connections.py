@@ -36,13 +36,13 @@ class ExternalSystem:
     """The implementation of `sdk.connections.Connection`.
 
     `state` is "unused", "ok", "slow", "refused" (the credentials are rejected) or "away" (unreachable).
-    `since` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
+    `state_changed_at` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
     """
 
     def __init__(
         self, mount: Mount, name: str, metrics: Metrics, now: Callable[[], float], *, is_tenant: bool = False
     ) -> None:
-        self.state, self.since, self.error = "unused", 0.0, ""
+        self.state, self.state_changed_at, self.error = "unused", 0.0, ""
         self.requests_waiting = 0
         kind = "the HSM or KMS" if mount.type == "system" else mount.type  # `sys/` owns the external keys
         self._display_name = f'{kind} "{name or mount.path}"'
@@ -121,7 +121,7 @@ class ExternalSystem:
 
     def _set_state(self, state: str, error: str) -> None:
         if state != self.state:
-            self.state, self.since = state, self._now()
+            self.state, self.state_changed_at = state, self._now()
         self.error = error
 
     def _count_rejection(self) -> None:

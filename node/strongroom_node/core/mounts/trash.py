@@ -18,11 +18,11 @@ _log = structlog.get_logger("core")
 
 
 class TrashedMount(msgspec.Struct, frozen=True, kw_only=True):
-    """A disabled mount. Times are Unix seconds; `expires` is 0 once erasing has started."""
+    """A disabled mount. Times are Unix seconds; `expires_at` is 0 once erasing has started."""
 
     mount: Mount
-    disabled: float
-    expires: float
+    disabled_at: float = msgspec.field(name="disabled")
+    expires_at: float = msgspec.field(name="expires")
 
 
 _decode_entry = msgspec.msgpack.Decoder(TrashedMount).decode
@@ -39,7 +39,7 @@ class MountTrash:
     def list_entries(self) -> list[TrashedMount]:
         """Return all entries, including expired ones, the most recently disabled first."""
         self._cached = self._view.table("", _decode_entry, self._cached)
-        return sorted((cached.value for cached in self._cached.values()), key=lambda entry: -entry.disabled)
+        return sorted((cached.value for cached in self._cached.values()), key=lambda entry: -entry.disabled_at)
 
     def contains(self, accessor: str) -> bool:
         """Return whether the mount with this accessor is in the trash."""
@@ -60,7 +60,7 @@ class MountTrash:
         """Erase an entry and its data. It is marked first, so that a half-erased mount can never be restored."""
         with self._view.transaction() as tx:
             self.take(tx, entry)
-            self.put(tx, msgspec.structs.replace(entry, expires=0.0))
+            self.put(tx, msgspec.structs.replace(entry, expires_at=0.0))
         await tx.commit()
         await erase_mount_data(self._open_view(entry.mount.storage_prefix))
         with self._view.transaction() as tx:
@@ -71,9 +71,9 @@ class MountTrash:
     async def erase_expired(self, now: float) -> float:
         """Erase the expired entries, and return the next expiry; infinity if there is none."""
         for entry in self.list_entries():
-            if entry.expires <= now:
+            if entry.expires_at <= now:
                 await self.erase(entry)
-        return min((entry.expires for entry in self.list_entries()), default=math.inf)
+        return min((entry.expires_at for entry in self.list_entries()), default=math.inf)
 
 
 async def erase_mount_data(view: StorageView) -> None:

@@ -62,8 +62,8 @@ def describe_group(engine: IdentityEngine, group: Group) -> dict[str, Any]:
         "creation_time": format_micros(group.created),
         "id": group.id,
         "last_update_time": format_micros(group.updated),
-        "member_entity_ids": members if members or group.members_given else None,
-        "member_group_ids": children if children or group.groups_given else None,
+        "member_entity_ids": members if members or group.is_entity_list_set else None,
+        "member_group_ids": children if children or group.is_group_list_set else None,
         "metadata": group.metadata,
         "modify_index": group.modify_index,
         "name": group.name,
@@ -89,9 +89,9 @@ async def read_by_name(engine: IdentityEngine, request: Request) -> Response | N
 def _parse_changes(request: Request) -> dict[str, Any]:
     changes = parse_record_changes(request)
     if request.has("member_entity_ids"):
-        changes["members_given"] = True
+        changes["is_entity_list_set"] = True
     if request.has("member_group_ids"):
-        changes["groups_given"] = True
+        changes["is_group_list_set"] = True
     return changes
 
 

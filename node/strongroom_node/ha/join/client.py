@@ -109,7 +109,7 @@ class JoinClient:
                 "server_id": candidate.node_id,
                 "cluster_addr": candidate.address,
                 "non_voter": candidate.non_voter,
-                "format": candidate.reads,
+                "format": candidate.max_format,
                 "challenge": base64.b64encode(challenge).decode(),
                 "answer": base64.b64encode(proof).decode(),
             }

@@ -81,11 +81,11 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
 
     errors: int = 0
     attempted_at: float = field(name="tried", default=0.0)
-    started: float = 0.0
-    ended: float = 0.0
+    started_at: float = field(name="started", default=0.0)
+    finished_at: float = field(name="ended", default=0.0)
     error: str = ""
     url: str = ""
-    verified: float = 0.0
+    verified_at: float = field(name="verified", default=0.0)
     verified_result: str = ""
     verified_error: str = ""
     passed_at: float = field(name="passed", default=0.0)
@@ -175,8 +175,8 @@ class AutoSnapshots:
         return (
             unwritten_status
             if unwritten_status is not None
-            and (unwritten_status.attempted_at, unwritten_status.verified)
-            > (stored_status.attempted_at, stored_status.verified)
+            and (unwritten_status.attempted_at, unwritten_status.verified_at)
+            > (stored_status.attempted_at, stored_status.verified_at)
             else stored_status
         )
 
@@ -279,8 +279,8 @@ class AutoSnapshots:
             name,
             ScheduleStatus(
                 attempted_at=started,
-                started=started,
-                ended=self._now(),
+                started_at=started,
+                finished_at=self._now(),
                 url=f"file://{path}",
                 passed_at=previous_status.passed_at,
             ),
@@ -313,7 +313,7 @@ class AutoSnapshots:
             return
         verified = replace(
             status,
-            verified=now,
+            verified_at=now,
             verified_result=verdict.result,
             verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
             passed_at=now if verdict.result == GOOD else status.passed_at,

@@ -279,7 +279,7 @@ class HTTPConnection(asyncio.Protocol):
         if chunks is None:
             self._send(head, response)
             return
-        should_close = self._listener.is_draining or not (head.keeps_alive and head.knows_chunks)
+        should_close = self._listener.is_draining or not (head.keeps_alive and head.supports_chunked)
         if self.state >= states.RELAYING or self.transport.is_closing():
             chunks.close()
         elif response.status == 101:

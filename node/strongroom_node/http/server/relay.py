@@ -94,7 +94,7 @@ async def relay_connection(connection: "HTTPConnection", received_bytes: bytes, 
 
 def serialize_request(head: RequestHead, body: bytes | None) -> bytes:
     """Serialize a parsed request. If `body` is None, return only the head; the body is relayed as it arrives."""
-    version = "1.1" if head.knows_chunks else "1.0"
+    version = "1.1" if head.supports_chunked else "1.0"
     lines = [
         f"{head.method} {head.target} HTTP/{version}",
         *(f"{name}: {value}" for name, value in head.headers.items()),

@@ -95,8 +95,8 @@ class RequestOptions(NamedTuple):
 class RequestHead(msgspec.Struct, eq=False):
     """A request line and headers. `target` is as sent, without scheme and host. `length` is None for a chunked body.
 
-    `knows_chunks` is true for HTTP/1.1, which allows a chunked response. `sender` caches the request options in the
-    headers.
+    `supports_chunked` is true for HTTP/1.1, which allows a chunked response. `options` caches the request options
+    parsed from the headers.
     """
 
     method: str
@@ -105,8 +105,8 @@ class RequestHead(msgspec.Struct, eq=False):
     length: int | None
     keeps_alive: bool
     expects_continue: bool = False
-    knows_chunks: bool = True
-    sender: RequestOptions | None = None
+    supports_chunked: bool = msgspec.field(name="knows_chunks", default=True)
+    options: RequestOptions | None = msgspec.field(name="sender", default=None)
 
     def __repr__(self) -> str:
         """Omit the target and the headers, which may hold tokens."""
@@ -138,11 +138,11 @@ class HeadParser:
                     cached_head.length,
                     keeps_alive=True,
                 )
-                head.sender = cached_head.sender
+                head.options = cached_head.options
                 return head
         head = self._parse_uncached(data)
         header_lines = data[data.find(b"\r\n") :]
-        is_simple = head.knows_chunks and head.keeps_alive and head.length is not None and not head.expects_continue
+        is_simple = head.supports_chunked and head.keeps_alive and head.length is not None and not head.expects_continue
         if is_simple and len(header_lines) <= _CACHED_HEAD_BYTES_MAX:
             self._cached_head, self._cached_header_lines = head, header_lines
         return head
@@ -315,7 +315,7 @@ def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_ma
         raise WireError(400, _MALFORMED)
     length = _read_body_length(headers, is_http_11=is_http_11)
     head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_http_11 and callbacks.keeps_alive)
-    head.knows_chunks = is_http_11
+    head.supports_chunked = is_http_11
     if (expectation := headers.get("Expect")) is not None and is_http_11:
         if expectation.lower() != "100-continue":
             raise WireError(417, "unsupported Expect header")

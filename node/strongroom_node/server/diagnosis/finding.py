@@ -14,19 +14,19 @@ class FindingStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A finding. `about` names the component, `text` describes its state, and `repair` is the fix, if any."""
+    """A finding. `text` describes the state of `component`, and `remediation` is the fix, if any."""
 
-    about: str
+    component: str
     status: FindingStatus
     text: str
-    repair: str = ""
+    remediation: str = ""
 
 
-def warning(component: str, text: str, repair: str = "") -> Finding:
+def warning(component: str, text: str, remediation: str = "") -> Finding:
     """Create a finding for a problem that does not prevent startup but may matter later."""
-    return Finding(component, FindingStatus.WARNING, text, repair)
+    return Finding(component, FindingStatus.WARNING, text, remediation)
 
 
-def failure(component: str, text: str, repair: str) -> Finding:
+def failure(component: str, text: str, remediation: str) -> Finding:
     """Create a finding for a problem that prevents the server from starting or from being usable."""
-    return Finding(component, FindingStatus.FAILURE, text, repair)
+    return Finding(component, FindingStatus.FAILURE, text, remediation)

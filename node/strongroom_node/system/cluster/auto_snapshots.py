@@ -60,14 +60,14 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     return Response(
         data={
             "consecutive_errors": outcome.errors,
-            "last_snapshot_start": _format_time(outcome.started),
-            "last_snapshot_end": _format_time(outcome.ended),
+            "last_snapshot_start": _format_time(outcome.started_at),
+            "last_snapshot_end": _format_time(outcome.finished_at),
             "last_snapshot_error": outcome.error,
             "last_snapshot_url": outcome.url,
             "next_snapshot_start": _format_time(compute_next_start(schedule, outcome, engine.components.now())),
             "snapshot_start": _format_time(attempt.started if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
-            "verified_time": _format_time(outcome.verified),
+            "verified_time": _format_time(outcome.verified_at),
             "verified_result": outcome.verified_result,
             "verified_error": outcome.verified_error,
         }

@@ -24,7 +24,7 @@ _log = structlog.get_logger("core")
 
 def _list_restorable(engine: "SystemEngine") -> list[TrashedMount]:
     now = engine.components.now()
-    return [entry for entry in engine.components.mounts.trash.list_entries() if entry.expires > now]
+    return [entry for entry in engine.components.mounts.trash.list_entries() if entry.expires_at > now]
 
 
 def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
@@ -33,7 +33,7 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
     entries = [entry for entry in _list_restorable(engine) if entry.mount.path == path]
     selected = [entry for entry in entries if accessor in {"", entry.mount.accessor}]
     if len(selected) > 1:
-        choices = ", ".join(f"{entry.mount.accessor} ({_format_time(entry.disabled)})" for entry in selected[:10])
+        choices = ", ".join(f"{entry.mount.accessor} ({_format_time(entry.disabled_at)})" for entry in selected[:10])
         raise BadRequest(f"{len(selected)} mounts were disabled at {path}; select one by its accessor: {choices}")
     if not selected:
         reason = (
@@ -56,8 +56,8 @@ def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
         "type": mount.legacy_type or mount.type,
         "accessor": mount.accessor,
         "description": mount.description,
-        "disabled_time": _format_time(entry.disabled),
-        "expire_time": _format_time(entry.expires),
+        "disabled_time": _format_time(entry.disabled_at),
+        "expire_time": _format_time(entry.expires_at),
     }
 
 

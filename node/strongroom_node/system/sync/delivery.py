@@ -127,9 +127,9 @@ class Delivery:
             return {}
         mount = components.mounts.get_by_accessor(association.accessor)
         if mount is None:
-            trashed = (entry for entry in components.mounts.trash.list_entries() if entry.expires > components.now())
+            trashed = (entry for entry in components.mounts.trash.list_entries() if entry.expires_at > components.now())
             self._next_change_time = next(
-                (entry.expires for entry in trashed if entry.mount.accessor == association.accessor), 0.0
+                (entry.expires_at for entry in trashed if entry.mount.accessor == association.accessor), 0.0
             )
             self._is_removed = not self._next_change_time
             return {}

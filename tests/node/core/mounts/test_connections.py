@@ -49,7 +49,7 @@ def expect_outage(system, error):
 )
 def test_outage_error_includes_the_system_name_and_the_reason(system, clock, error, reason):
     assert expect_outage(system, error) == f'database "pg" is unreachable ({reason})'
-    assert (system.state, system.error, system.since) == ("away", reason, clock())
+    assert (system.state, system.error, system.state_changed_at) == ("away", reason, clock())
 
 
 def test_unreachable_system_rejects_requests_immediately_except_for_one_probe(system, clock):

@@ -32,7 +32,7 @@ async def node(tmp_path):
     (tmp_path / "backup").mkdir()
     async with running_raft_node(tmp_path / "n0", snapshot_dirs=(str(tmp_path / "backup"),)) as raft_node:
         async with asyncio.timeout(60):
-            while not raft_node.core.activity.is_on_duty:
+            while not raft_node.core.activity.is_running:
                 await asyncio.sleep(0.005)
         await raft_node.core.duties.stop()  # each test triggers the schedule itself
         raft_node.clock = raft_node.core.now()
@@ -66,7 +66,7 @@ async def read_status(node, name="daily"):
 def test_next_snapshot_is_due_after_the_interval_or_the_retry_delay():
     schedule = SnapshotSchedule(interval=3600)
     assert compute_next_start(schedule, ScheduleStatus(), 1000.0) == 1000.0
-    assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started=500.0), 1000.0) == 4100.0
+    assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started_at=500.0), 1000.0) == 4100.0
     assert (
         compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, errors=3), 1000.0)
         == 500.0 + module.RETRY_SECONDS
@@ -80,7 +80,9 @@ async def test_scheduler_takes_a_snapshot_only_when_it_is_due(node):
     scheduler_task = asyncio.ensure_future(node.auto.run())
     await configure(node)
     async with asyncio.timeout(60):
-        while not (node.store.directory / "snapshots" / "daily").exists() or not node.auto.get_status("daily").ended:
+        while (
+            not (node.store.directory / "snapshots" / "daily").exists() or not node.auto.get_status("daily").finished_at
+        ):
             await asyncio.sleep(0.005)
     assert len(list_files(node)) == 1
     node.clock += 3599
@@ -101,7 +103,7 @@ async def test_scheduler_runs_as_a_duty_of_the_active_node(node):
     await configure(node)
     node.core.duties.start("snapshots", node.auto.run)
     async with asyncio.timeout(60):
-        while not node.auto.get_status("daily").ended:
+        while not node.auto.get_status("daily").finished_at:
             await asyncio.sleep(0.005)
     await node.core.duties.stop()
 

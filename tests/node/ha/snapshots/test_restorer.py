@@ -329,7 +329,7 @@ async def test_duties_restart_after_a_restore(node, archive):
     node.core.activity._on_start = record_start
     await node.request("update", SNAPSHOT, upload=Body(archive))
     async with asyncio.timeout(60):
-        while not (start_indexes and node.core.activity.is_on_duty):
+        while not (start_indexes and node.core.activity.is_running):
             await asyncio.sleep(0.005)
 
 
@@ -337,7 +337,7 @@ async def restore_by_force(node, archive, token) -> None:
     """Force the restore of another cluster's snapshot, wait for auto-unseal, and switch to that cluster's `token`."""
     await node.request("update", SNAPSHOT + "-force", upload=Body(archive))
     async with asyncio.timeout(60):
-        while node.core.components.barrier.is_sealed or not node.core.activity.is_on_duty:
+        while node.core.components.barrier.is_sealed or not node.core.activity.is_running:
             await asyncio.sleep(0.005)
     node.token = token
 

@@ -121,7 +121,7 @@ async def test_automated_snapshot_verification_is_reported_in_the_status_and_met
         return readings["autosnapshots.last.success.time"] > readings["autosnapshots.last.verified.time"]
 
     await node.request("update", f"{AUTO}/config/daily", **SCHEDULE)
-    await wait_until(lambda: auto.get_status("daily").verified)
+    await wait_until(lambda: auto.get_status("daily").verified_at)
     status = await read_status()
     assert (status["verified_result"], status["verified_error"], is_overdue()) == ("good", "", False)
     assert status["verified_time"] >= status["last_snapshot_end"]

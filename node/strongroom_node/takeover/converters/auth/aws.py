@@ -107,7 +107,7 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
         bounds=_read_instance_bounds(fields),
         principals=_read_bound(fields, "bound_iam_principal_arn"),
         principal_ids=_read_bound(fields, "bound_iam_principal_id"),
-        resolves_ids=fields.boolean("resolve_aws_unique_ids"),
+        resolve_unique_ids=fields.boolean("resolve_aws_unique_ids"),
         inferred_entity_type=fields.text("inferred_entity_type"),
         inferred_aws_region=fields.text("inferred_aws_region"),
         allow_instance_migration=fields.boolean("allow_instance_migration"),

@@ -90,7 +90,7 @@ def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
         updated=fields.microseconds(8),
         modify_index=fields.integer(9) - 1,  # `put` counts its write
         alias=buckets.read_alias(fields.message(11), group_id, namespace) if fields.has(11) else None,
-        members_given=bool(fields.texts(5)),
+        is_entity_list_set=bool(fields.texts(5)),
         **buckets.read_policies(fields.texts(3)) if fields.has(3) else {},
     )
 
