@@ -224,7 +224,7 @@ async def test_unusable_stanza_stops_the_start_before_anything_is_written(tmp_pa
             pass
     assert not (tmp_path / "data").exists()
     finding = diagnose([path], environ, skipped=CHECKS)[-1]
-    assert (finding.component, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
+    assert (finding.about, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
 
 
 async def test_missing_variable_error_explains_how_to_rejoin_if_no_peer_is_reachable(tmp_path):

@@ -60,7 +60,7 @@ def test_diagnose_reports_unsafe_settings_and_an_unreachable_server(mariadb):
     (finding,) = check_database(load(stanza.replace(mariadb.address, address)).config)
     assert finding.status == "failure"
     assert address in finding.text
-    assert "deploy/mysql/grants.sql" in finding.remediation
+    assert "deploy/mysql/grants.sql" in finding.repair
     assert "vault_password" not in str(finding)
 
 

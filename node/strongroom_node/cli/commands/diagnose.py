@@ -45,9 +45,9 @@ def _run_diagnose(context: Context) -> int:
 
 def _print_findings(context: Context, findings: list[Any]) -> None:
     for finding in findings:
-        context.streams.print_line(f"[ {finding.status} ] {finding.component}: {finding.text}")
-        if finding.remediation:
-            context.streams.print_line(f"              {finding.remediation}")
+        context.streams.print_line(f"[ {finding.status} ] {finding.about}: {finding.text}")
+        if finding.repair:
+            context.streams.print_line(f"              {finding.repair}")
 
 
 DIAGNOSE: Final = Command(

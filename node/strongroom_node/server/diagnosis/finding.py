@@ -14,19 +14,19 @@ class FindingStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A finding. `text` describes the state of `component`, and `remediation` is the fix, if any."""
+    """A finding. `about` names the component, `text` describes its state, and `repair` is the fix, if any."""
 
-    component: str
+    about: str
     status: FindingStatus
     text: str
-    remediation: str = ""
+    repair: str = ""
 
 
-def warning(component: str, text: str, remediation: str = "") -> Finding:
+def warning(component: str, text: str, repair: str = "") -> Finding:
     """Create a finding for a problem that does not prevent startup but may matter later."""
-    return Finding(component, FindingStatus.WARNING, text, remediation)
+    return Finding(component, FindingStatus.WARNING, text, repair)
 
 
-def failure(component: str, text: str, remediation: str) -> Finding:
+def failure(component: str, text: str, repair: str) -> Finding:
     """Create a finding for a problem that prevents the server from starting or from being usable."""
-    return Finding(component, FindingStatus.FAILURE, text, remediation)
+    return Finding(component, FindingStatus.FAILURE, text, repair)

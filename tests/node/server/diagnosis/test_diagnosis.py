@@ -140,8 +140,8 @@ def break_seal(installation):
 def test_injected_fault_is_reported_with_its_remedy(installation, inject_fault, status, about, text, repair):
     inject_fault(installation)
     findings = [finding for finding in installation.diagnose() if finding.status != "success" and text in finding.text]
-    assert [(finding.status, finding.component.split()[0]) for finding in findings] == [(status, about)], findings
-    assert repair in findings[0].remediation
+    assert [(finding.status, finding.about.split()[0]) for finding in findings] == [(status, about)], findings
+    assert repair in findings[0].repair
 
 
 def test_unreadable_data_file_is_reported_with_a_chown_command(tmp_path):
@@ -152,7 +152,7 @@ def test_unreadable_data_file_is_reported_with_a_chown_command(tmp_path):
     assert check_ownership(tmp_path, lambda path: path.name != "lost+found") is None
     finding = check_ownership(tmp_path, lambda path: path.name != "data.mdb")
     assert f"{tmp_path}/store/data.mdb cannot be read" in finding.text
-    assert finding.remediation.endswith(f"chown -R USER_OF_THE_SERVER {tmp_path}")
+    assert finding.repair.endswith(f"chown -R USER_OF_THE_SERVER {tmp_path}")
 
 
 def test_unreachable_database_is_reported_without_its_password(installation):
@@ -163,7 +163,7 @@ def test_unreachable_database_is_reported_without_its_password(installation):
     text = file.read_text().replace('storage "raft" {', f'storage "postgresql" {{ connection_url = "{url}"')
     file.write_text(text)
     (failure,) = [finding for finding in diagnose([str(file)], {}, ["machine"]) if finding.status == "failure"]
-    assert (failure.component, "grants.sql" in failure.remediation) == ("database", True)
+    assert (failure.about, "grants.sql" in failure.repair) == ("database", True)
     assert str(port) in failure.text
     assert "hunter2" not in str(failure)
 
@@ -171,8 +171,8 @@ def test_unreachable_database_is_reported_without_its_password(installation):
 def test_address_in_use_is_only_a_warning(installation):
     with socket.create_server(("127.0.0.1", installation.port)):
         (warning,) = [finding for finding in installation.diagnose() if finding.status != "success"]
-    assert (warning.component, warning.status) == (f"listener 127.0.0.1:{installation.port}", "warning")
-    assert f"ss -ltnp 'sport = :{installation.port}'" in warning.remediation
+    assert (warning.about, warning.status) == (f"listener 127.0.0.1:{installation.port}", "warning")
+    assert f"ss -ltnp 'sport = :{installation.port}'" in warning.repair
 
 
 @pytest.mark.parametrize("days", [None, 0, 5, 90, -1])
@@ -196,7 +196,7 @@ def test_self_renewed_certificate_is_reported_only_once_expired(installation, da
         text.replace(f'tls_cert_file   = "{installation.directory}/crt.pem"', 'tls_pki_path = "pki/sign/node"')
     )
     findings = [finding for finding in diagnose([str(file)], {}, ["machine"]) if finding.status != "success"]
-    assert [finding.remediation for finding in findings] == ([] if days != -1 else [AUTOMATIC_RENEWAL_ADVICE])
+    assert [finding.repair for finding in findings] == ([] if days != -1 else [AUTOMATIC_RENEWAL_ADVICE])
 
 
 def test_correct_configuration_passes_and_is_not_modified(installation):

@@ -48,4 +48,4 @@ def test_api_port_is_never_suggested_as_the_cluster_port(cluster_address, repair
     )
     (finding,) = check_addresses(config)
     assert "API" in finding.text
-    assert finding.remediation == repair
+    assert finding.repair == repair
