@@ -67,7 +67,7 @@ def test_learner_is_promoted_after_the_stabilization_time() -> None:
         )
         is None
     )
-    unhealthy = {**build_health(*peers), "a": NodeHealth(is_healthy=False, since=0.0)}
+    unhealthy = {**build_health(*peers), "a": NodeHealth(is_healthy=False, changed_at=0.0)}
     assert choose_membership_change(peers, unhealthy, CONFIG, 100.0) is None
 
 

@@ -46,7 +46,7 @@ async def test_unsuitable_key_and_conflicting_fields_are_rejected(node, hsm):
     reference = await hsm.register(node, "ca", generate_key("cipher"), ["ssh"])
     assert "needs an RSA" in str(await node.expect_error("update", "ssh/config/ca", external_key_ref=reference))
     for fields in ({"generate_signing_key": True}, {"key_type": "ec"}, {"public_key": USER["public_key"]}):
-        assert "excludes" in str(
+        assert "cannot be combined with" in str(
             await node.expect_error("update", "ssh/config/ca", external_key_ref=reference, **fields)
         )
 

@@ -130,7 +130,7 @@ def break_seal(installation):
         (issue_for_another_name, "warning", "listener", "is not valid for localhost", "api_addr"),
         (mismatch_key, "failure", "listener", "does not match the certificate", "certificate and key"),
         (put_file_in_place_of_directory, "failure", "storage", "is a file, not a directory", "another path"),
-        (use_data_of_another_node, "failure", "storage", 'has the data of the node "one"', "another node"),
+        (use_data_of_another_node, "failure", "storage", 'contains the data of node "one"', "another node"),
         (advertise_wildcard_address, "warning", "address", "which clients cannot connect to", "Set api_addr"),
         (use_missing_log_directory, "failure", "log", "nowhere does not exist", "install -d"),
         (join_unreachable_member, "warning", "member", "Connection refused", "Start that node"),

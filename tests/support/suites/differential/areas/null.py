@@ -70,7 +70,7 @@ SAMPLES = (
 )
 TYPES_WITHOUT_SAMPLE = {
     "ByteSize": "Only automated snapshots have such a field, and they need Vault Enterprise.",
-    "_Words": "Only a plugin's registration has such fields. It replaces the whole entry, so null keeps no earlier value.",
+    "_ArgumentList": "Only a plugin's registration has such fields. It replaces the whole entry, so null keeps no earlier value.",
 }
 
 CASES = tuple(
