@@ -85,7 +85,7 @@ def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(
     )
     source = f"-from-config={directory}/old.hcl" if successor.storage else f"-from-snapshot={directory}/backup.snap"
     cases = [
-        (source, keys[:1], "needs 2"),
+        (source, keys[:1], "requires 2 unseal keys"),
         (source, keys[:1] * 2, "already provided"),
         (source, [keys[0], "ab" * 32 + keys[1][64:]], "keys are wrong"),
         (source, keys[:2], "\n  command-scheduler/"),

@@ -39,7 +39,7 @@ def test_wrong_keys_and_corrupt_snapshots_leave_the_storage_empty(command, stora
     snapshot = pack_snapshot(files)
     del storage.records[max(storage.records)]
     cases = [
-        ({"keys": storage.shares[:1]}, "needs 2"),
+        ({"keys": storage.shares[:1]}, "requires 2 unseal keys"),
         ({"keys": storage.shares[:1] * 2}, "already provided"),
         ({"keys": SourceStorage().shares}, "keys are wrong"),
         ({"snapshot": snapshot[:-4]}, "truncated"),
