@@ -1,8 +1,11 @@
 """Fixtures every test may use."""
 
+import functools
 import gc
+import importlib.metadata
 import os
 import socket
+import sys
 import urllib.request
 from collections.abc import Iterator
 
@@ -19,6 +22,8 @@ from support.servers.debian import PROGRAMS, fetch
 from support.servers.freeradius import RADIUSServer, running_freeradius
 from support.servers.server import Server, running_dev
 from support.servers.slapd import Directory, running_slapd
+
+from strongroom_node.sdk.internal import entry_points
 
 pytest.register_assert_rewrite("support.suites.client_suite", "support.suites.import_suite")
 
@@ -48,6 +53,16 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(teardown_timeout)
     if config.option.quick:
         settings.load_profile("quick")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Disable the garbage collector while tests are collected, where it frees little and takes a fifth of the time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -126,6 +141,15 @@ def _no_real_clouds() -> Iterator[None]:
         patch.setenv("AZURE_AUTHORITY_HOST", address)
         for name, value in build_google_environment(address).items():
             patch.setenv(name, value)
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _cache_entry_points() -> Iterator[None]:
+    """Scan the installed packages once for each `sys.path`, not for each of thousands of in-process nodes."""
+    scan = functools.cache(lambda _path, group: importlib.metadata.entry_points(group=group))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(entry_points, "entry_points", lambda group: scan(tuple(sys.path), group))
         yield
 
 
