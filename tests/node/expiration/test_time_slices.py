@@ -6,17 +6,28 @@ import pytest
 from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, Pacer
 
 
-async def test_shared_pacer_spaces_out_the_slots_of_concurrent_work():
+async def test_shared_pacer_spaces_out_the_slots_of_concurrent_work(monkeypatch):
     pacer, starts = Pacer(), []
+    loop, sleep = asyncio.get_running_loop(), asyncio.sleep
+    now = 100.0
+
+    async def advance_clock(seconds):
+        nonlocal now
+        wake_time = now + seconds
+        await sleep(0)
+        now = max(now, wake_time)
 
     async def work():
         for _ in range(4):
             await pacer.wait_for_slot()
-            starts.append(asyncio.get_running_loop().time())
+            starts.append(now)
 
-    await asyncio.gather(work(), work())
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio, "sleep", advance_clock)
+        patch.setattr(loop, "time", lambda: now)
+        await asyncio.gather(work(), work())
     gaps = [later - earlier for earlier, later in itertools.pairwise(starts)]
-    assert min(gaps) >= SLICE_INTERVAL_SECONDS / 2  # the event loop's timers have millisecond resolution
+    assert gaps == [pytest.approx(SLICE_INTERVAL_SECONDS)] * 7
 
 
 async def test_commit_pipeline_sleeps_only_after_a_transaction_with_writes(harness, monkeypatch):
