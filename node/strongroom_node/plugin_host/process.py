@@ -180,28 +180,25 @@ class PluginProcess:
             raise PluginFailed(name, f"the process did not respond within {seconds:g} s") from None
         except PluginFailed:
             if (health_check := self._start_health_check(self._channel)) is not None:
-                await health_check.wait()  # so that the next request finds a dead process replaced
+                await asyncio.wait([health_check])  # so that the next request finds a dead process replaced
             raise
         finally:
             self._call_count -= 1
 
-    def _start_health_check(self, channel: PluginChannel) -> asyncio.Event | None:
+    def _start_health_check(self, channel: PluginChannel) -> asyncio.Task[None] | None:
         if not self.is_running:
             return None
         if "health" not in self._tasks:
-            self._health_checked = asyncio.Event()
-            self._tasks.spawn("health", self._kill_unless_healthy(channel, self._health_checked))
-        return self._health_checked
+            self._health_check = self._tasks.spawn("health", self._kill_unless_healthy(channel))
+        return self._health_check
 
-    async def _kill_unless_healthy(self, channel: PluginChannel, checked: asyncio.Event) -> None:
+    async def _kill_unless_healthy(self, channel: PluginChannel) -> None:
         """Kill a process that hangs as a whole. One slow handler must not fail the requests of other mounts."""
         try:
             async with asyncio.timeout(HEALTH_TIMEOUT_SECONDS):
                 await channel.call("/grpc.health.v1.Health/Check", TextMessage("plugin"), Empty)
         except (TimeoutError, Internal):
             self._kill()
-        finally:
-            checked.set()
 
     async def serve_callbacks(self, callbacks: Callbacks) -> int:
         """Serve callbacks on a new socket, and return its ID at the plugin's broker. Raises PluginUnavailable."""

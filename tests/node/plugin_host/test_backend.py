@@ -213,6 +213,26 @@ async def test_request_that_crashes_the_plugin_is_not_repeated(node):
     assert request.has_effect  # so the gateway does not forward it again
 
 
+async def test_failed_call_returns_if_the_exit_cancels_its_health_check_before_it_starts(node, monkeypatch):
+    await node.request("read", "fake/describe")
+    start_health_check = process.PluginProcess._start_health_check
+
+    def start_and_cancel(self, channel):
+        health_check = start_health_check(self, channel)
+        (task,) = (task for task in asyncio.all_tasks() if task.get_name() == "health")
+        task.cancel()
+        return health_check
+
+    async def lose_connection(*_arguments):
+        raise PluginFailed("fake", "the connection was lost")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(process.PluginProcess, "_start_health_check", start_and_cancel)
+        patch.setattr(rpc.PluginChannel, "call", lose_connection)
+        with pytest.raises(PluginFailed, match="the connection was lost"):
+            await node.core.dispatcher.handle(Request(Operation.READ, "fake/describe", token="root"))
+
+
 async def test_plugin_of_a_former_term_or_a_disabled_mount_cannot_write_to_storage(node, monkeypatch):
     await node.request("read", "fake/describe")
     components = node.core.components

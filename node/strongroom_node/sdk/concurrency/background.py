@@ -21,8 +21,8 @@ class BackgroundTasks:
         """Return whether a task with this name is running."""
         return name in self._counts_by_name
 
-    def spawn(self, name: str, work: Coroutine[Any, Any, None]) -> None:
-        """Start a task in an empty context.
+    def spawn(self, name: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a task in an empty context, and return it.
 
         A request's context tracks its writes and the state that they may depend on, and is valid only during that
         request. A task that inherited it, such as one started by a restore, would have every write rejected.
@@ -31,6 +31,7 @@ class BackgroundTasks:
         self._tasks.add(task)
         self._counts_by_name[name] += 1
         task.add_done_callback(self._remove_task)
+        return task
 
     def _remove_task(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
