@@ -250,7 +250,7 @@ class ExpirationWorker:
     async def _run_pending_tidies(self) -> None:
         for kind in list(self._pending_tidies):
             removed_count = await (self._tokens.tidy() if kind == "tokens" else self._tidy.run())
-            _log.info("tidy finished", what=kind, removed=removed_count)
+            _log.info("tidy finished", kind=kind, removed=removed_count)
             del self._pending_tidies[kind]
 
     def _on_entry_added(self, due_time: float) -> None:

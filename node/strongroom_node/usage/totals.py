@@ -40,7 +40,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=F
 
     @property
     def owner(self) -> Owner:
-        """Return the application or user, whatever its policies."""
+        """Return the token's owner, without the policies."""
         return Owner(self.entity_id, self.auth_mount, self.role, self.label)
 
 
@@ -108,7 +108,7 @@ class CounterTable:
             totals[key] = total if current_total is None else current_total.merge(total)
 
     def iter_chunks(self) -> Iterator[list[Counter]]:
-        """Yield all counters in lists that are small enough to process without yielding."""
+        """Yield all counters in lists that are small enough to process without blocking the event loop."""
         counters = iter(self.totals.items())
         while chunk := list(islice(counters, CHUNK_COUNTERS_MAX)):
             yield chunk

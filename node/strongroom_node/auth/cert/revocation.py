@@ -48,7 +48,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
     crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
-    await CRLS.change(engine, request, lambda _before, _request: crl)
+    await CRLS.change(engine, request, lambda _stored_crl, _request: crl)
     return build_empty_response(_UNVERIFIED_CRL_WARNING) if crl.url and crl.is_unverified else None
 
 
@@ -58,19 +58,19 @@ async def refresh_crls(engine: CertEngine) -> float:
     Return when the next one is due.
     """
     now = engine.system.now()
-    for name, before in engine.load_crls().items():
-        if not before.url or now < engine.crl_refresh_times.get(name, 0.0):
+    for name, stored_crl in engine.load_crls().items():
+        if not stored_crl.url or now < engine.crl_refresh_times.get(name, 0.0):
             continue
         try:
-            fetched_crl = await _fetch(engine, before.url)
-            crl = _select_replacement(fetched_crl, before)
+            fetched_crl = await _fetch(engine, stored_crl.url)
+            crl = _select_replacement(fetched_crl, stored_crl)
         except BadRequest as error:
-            _log.warning("CRL fetch failed", mount=engine.mount.path, list=name, reason=error.messages[0])
+            _log.warning("CRL fetch failed", mount=engine.mount.path, crl=name, reason=error.messages[0])
             continue
-        if crl != before:
+        if crl != stored_crl:
             with engine.view.transaction() as tx:
-                if CRLS.get(tx, name) == before:  # otherwise it was deleted or rewritten in the meantime
-                    CRLS.put(tx, name, before, crl)
+                if CRLS.get(tx, name) == stored_crl:  # otherwise it was deleted or rewritten in the meantime
+                    CRLS.put(tx, name, stored_crl, crl)
             await tx.commit()
         engine.crl_refresh_times[name] = min(max(fetched_crl.next_update, now), now + REFRESH_SECONDS_MAX)
     return min(
@@ -79,32 +79,32 @@ async def refresh_crls(engine: CertEngine) -> float:
     )
 
 
-def _select_replacement(crl: StoredCRL, before: StoredCRL) -> StoredCRL:
+def _select_replacement(crl: StoredCRL, stored_crl: StoredCRL) -> StoredCRL:
     """Return what to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
 
     A CRL from a takeover has no issuer to compare with, and only a shared serial shows that a verified CRL is from the
     same CA. Any other CRL may only add serial numbers to it.
     """
-    if before.issuer:
-        _require_newer(crl, before)
-    elif crl.is_unverified or (before.serials and before.serials.isdisjoint(crl.serials)):
-        return msgspec.structs.replace(before, serials=before.serials | crl.serials)
-    elif 0 < crl.next_update < before.next_update and not before.serials <= crl.serials:
+    if stored_crl.issuer:
+        _require_newer(crl, stored_crl)
+    elif crl.is_unverified or (stored_crl.serials and stored_crl.serials.isdisjoint(crl.serials)):
+        return msgspec.structs.replace(stored_crl, serials=stored_crl.serials | crl.serials)
+    elif 0 < crl.next_update < stored_crl.next_update and not stored_crl.serials <= crl.serials:
         raise BadRequest("the CRL is older than the stored one")
     return crl
 
 
-def _require_newer(crl: StoredCRL, before: StoredCRL) -> None:
+def _require_newer(crl: StoredCRL, stored_crl: StoredCRL) -> None:
     """Raise BadRequest if a fetched CRL has a different issuer than the stored one, or is older.
 
     A man in the middle could undo revocations with an older CRL, or with one from an issuer whose signature cannot be
     checked. A verified CRL always replaces an unverified one; otherwise a forged CRL could block all updates.
     """
-    if before.is_unverified and not crl.is_unverified:
+    if stored_crl.is_unverified and not crl.is_unverified:
         return
-    if before.issuer != crl.issuer and before.issuer_text != crl.issuer_text:
+    if stored_crl.issuer != crl.issuer and stored_crl.issuer_text != crl.issuer_text:
         raise BadRequest("the CRL has a different issuer than the stored one")
-    if crl.this_update < before.this_update:
+    if crl.this_update < stored_crl.this_update:
         raise BadRequest("the CRL is older than the stored one")
 
 

@@ -1,4 +1,4 @@
-"""Delete an application, or the grants that its role no longer has, until Azure confirms it.
+"""Delete an application, or role assignments and group memberships that its role no longer has, until Azure confirms.
 
 Azure may respond with "not found" for minutes after an object was created or soft-deleted. A deletion that Azure has
 not confirmed therefore stays in `APPLICATIONS`, and a task repeats it ten minutes later. The record also preserves
