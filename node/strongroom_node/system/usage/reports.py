@@ -112,7 +112,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
     callers = [
         {
             **query.describe_caller(Caller(*owner)),
-            **{name: getattr(activity, name) for name in _Activity.__slots__ if name != "last"},
+            **{name: getattr(activity, name) for name in _Activity.__slots__ if name != "last_time"},
             "last_time": format_time(activity.last_time),
         }
         async for owner, activity in iter_in_slices(engine, top_callers)
