@@ -147,8 +147,8 @@ class EntryBuilder:
     def _hash_data(self, request: Request, data: dict[str, Any], unhashed_keys: tuple[str, ...]) -> Any:
         """Hash request or response data, without the fields that must not be audited in any form."""
         declaration = request.declaration
-        if declaration is not None and declaration.unrecorded:
-            data = {name: value for name, value in data.items() if name.lower() not in declaration.unrecorded}
+        if declaration is not None and declaration.unaudited_fields:
+            data = {name: value for name, value in data.items() if name.lower() not in declaration.unaudited_fields}
         if self._entry_format.log_raw:
             return data
         return self.hasher.hash_data(data, frozenset(unhashed_keys) if unhashed_keys else _NO_KEYS)

@@ -41,20 +41,26 @@ _OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
 class Where(Enum):
     """Which node of a cluster handles a path."""
 
-    USUAL = "usual"  # the receiving node handles reads, the active node everything else
+    DEFAULT = "usual"  # the receiving node handles reads, the active node everything else
     ANY = "any"  # the receiving node, for any operation: the path rarely or never writes
-    OWN = "own"  # the receiving node, about its own state; never forwarded
+    LOCAL = "own"  # the receiving node, about its own state; never forwarded
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
+    # Aliases for the names of earlier releases.
+    USUAL = DEFAULT
+    OWN = LOCAL
 
-@renamed_fields(answer="response_fields", again="rebuild_response")
+
+@renamed_fields(
+    answer="response_fields", again="rebuild_response", unrecorded="unaudited_fields", opaque="hides_captures"
+)
 @dataclass(frozen=True, slots=True)
 class Path:
     """One URL pattern below a mount, with its fields and handlers.
 
     `{name}` matches one segment, `{name+}` the rest of the path including slashes, and `{name*}` also an empty rest.
     `create` defaults to `update`. `exists` is a synchronous storage check that distinguishes create from update;
-    without it every write is an update. `arbitrary` paths accept any fields (KV v1). `unrecorded` names the fields that
+    without it every write is an update. `arbitrary` paths accept any fields (KV v1). `unaudited_fields`
     are omitted from audit records.
 
     `unauthenticated` needs no token. `any_token` needs a valid token but no policy, for information that all callers
@@ -108,12 +114,12 @@ class Path:
     any_token: bool = False
     sudo: bool = False
     arbitrary: bool = False
-    unrecorded: frozenset[str] = frozenset()
+    unaudited_fields: frozenset[str] = frozenset()
     bodies: frozenset[str] = frozenset()
     verbatim: bool = False
     response_fields: Mapping[str, Field] = field(default_factory=dict)
     setting: bool = False
-    where: Where = Where.USUAL
+    where: Where = Where.DEFAULT
     writes: Writes | None = None
     record: Record | None = None
     rebuild_response: Handler | None = None
@@ -123,7 +129,7 @@ class Path:
     listing: Listing | None = None
     side_effects: bool = False
     in_namespaces: bool = False
-    opaque: bool = False
+    hides_captures: bool = False
     """Whether usage counters omit the URL captures: they are server-generated, private to a token, or a path in another
     mount, whose own policies decide who may see it."""
     on_secondary: OnSecondary = OnSecondary.DEFAULT

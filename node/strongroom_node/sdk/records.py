@@ -16,7 +16,7 @@ Declare a record type once, with its storage prefix. Only its fields and validat
     PATHS = ROLES.paths(
         "roles/{name}",
         fields={"name": Text("Name of the role."), "ttl": Duration("How long credentials last.")},
-        decide=_update_role,
+        build_record=_update_role,
         describe=msgspec.structs.asdict,
         help="Manage roles.",
         list_help="List roles.",
@@ -27,7 +27,7 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
 - The engine reads a role with `ROLES.get(engine.view, name)`, or with `ROLES.get(tx, name)` inside a transaction.
 - A singleton record has no name and no list: `Records("config", Config).paths("config", ...)`.
 - A write that must await something (another server, key generation) needs its own handler, passed as `write`. It awaits
-  first and finishes with `await ROLES.change(engine, request, decide)`. Other handlers can be replaced too.
+  first and finishes with `await ROLES.change(engine, request, build_record)`. Other handlers can be replaced too.
 - Dependent writes, and checks that can veto a change, belong in `on_change`, which runs in the transaction.
 - A new field of a stored record needs a default, because every later version must decode what this one stored.
 - `tests/support/suites/record_suite.py` has an example of each record type, and tests them all.
@@ -56,7 +56,7 @@ from strongroom_storage.view import StorageView
 T = TypeVar("T")
 Struct = TypeVar("Struct", bound=msgspec.Struct)
 
-Decide = Callable[[T | None, Request], T]
+RecordBuilder = Callable[[T | None, Request], T]
 """Computes the new record from the previous one and the request, without side effects. Raises BadRequest."""
 OnChange = Callable[[Transaction, str, T | None, T | None], None]
 """Receives the key and the old and new records (None if absent). Raises BadRequest to veto the change."""
@@ -160,13 +160,14 @@ class Records(Generic[T]):
         view = self._view(engine)
         return self.get(view, self.keys(engine, view, self.key(request))[0])
 
-    async def change(self, engine: Any, request: Request, decide: Decide[T]) -> T:
-        """Apply `decide` to the record that a request names, then store and return the result."""
+    @renamed_parameters(decide="build_record")
+    async def change(self, engine: Any, request: Request, build_record: RecordBuilder[T]) -> T:
+        """Apply `build_record` to the record that a request names, then store and return the result."""
         key = self.key(request)
         with self._view(engine).transaction() as tx:
             key = self.keys(engine, tx, key)[0]
             before = self.get(tx, key)
-            after = decide(before, request)
+            after = build_record(before, request)
             self.put(tx, key, before, after)
         await tx.commit()
         return after
@@ -190,7 +191,7 @@ class Records(Generic[T]):
         """Return whether the record that a request names exists."""
         return self.find(engine, request) is not None
 
-    @renamed_parameters(answer="response_fields")
+    @renamed_parameters(answer="response_fields", decide="build_record")
     def paths(
         self,
         pattern: str,
@@ -198,7 +199,7 @@ class Records(Generic[T]):
         fields: Mapping[str, Field],
         help: str,  # noqa: A002 -- the name that `Path` uses
         describe: Callable[[T], dict[str, Any]] | None = None,
-        decide: Decide[T] | None = None,
+        build_record: RecordBuilder[T] | None = None,
         read: Handler | None = None,
         write: Handler | None = None,
         delete: Handler | None = None,
@@ -222,10 +223,10 @@ class Records(Generic[T]):
         `hints` go to the record's path.
         """
         has_names = self.prefix.endswith("/")
-        update = write if decide is None else partial(self._write, decide)
+        update = write if build_record is None else partial(self._write, build_record)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
-        if works_on_hold is None and (write is None or decide is not None) and delete in {None, self.delete}:
+        if works_on_hold is None and (write is None or build_record is not None) and delete in {None, self.delete}:
             works_on_hold = True
         record_path = Path(
             pattern,
@@ -236,7 +237,9 @@ class Records(Generic[T]):
             exists=self.exists if has_create else None,
             response_fields=response_fields or {},
             setting=setting and describe is not None,
-            rebuild_response=None if decide is None or delete not in {None, self.delete} else self._rebuild_response,
+            rebuild_response=None
+            if build_record is None or delete not in {None, self.delete}
+            else self._rebuild_response,
             record=self.locate if watchable else None,
             works_on_hold=works_on_hold,
             help=help,
@@ -259,8 +262,8 @@ class Records(Generic[T]):
             raise BadRequest(f"the limit of {self._count_max} entries per mount has been reached: use another mount")
         return await write(engine, request)
 
-    async def _write(self, decide: Decide[T], engine: Any, request: Request) -> Response | None:
-        await self.change(engine, request, decide)
+    async def _write(self, build_record: RecordBuilder[T], engine: Any, request: Request) -> Response | None:
+        await self.change(engine, request, build_record)
         return None
 
     async def _rebuild_response(self, engine: Any, request: Request) -> Response | None:
@@ -282,4 +285,4 @@ def apply_request_fields(record: Struct, request: Request, **changes: Any) -> St
     return msgspec.structs.replace(record, **{**request_values, **tuple_values, **changes})
 
 
-keep_released_names(__name__, updated="apply_request_fields")
+keep_released_names(__name__, updated="apply_request_fields", Decide="RecordBuilder")

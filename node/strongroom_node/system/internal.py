@@ -123,7 +123,7 @@ PATHS = allow_in_namespaces(
         fields={"path": Text("A path inside the mount.")},
         read=read_ui_mount,
         any_token=True,
-        opaque=True,
+        hides_captures=True,
         namespace_from=NamespaceFrom.MOUNT_PATH,
         help="Find the mount of a path.",
     ),

@@ -110,7 +110,7 @@ PATHS = (
     ),
     Path(
         "raw/{path+}",
-        opaque=True,
+        hides_captures=True,
         fields=_FIELDS,
         read=read_entry,
         update=write_entry,

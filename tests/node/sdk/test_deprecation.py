@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams
+from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams, Where
 from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -29,12 +29,13 @@ def run_import(statement):
     ("module", "name", "successor"),
     [
         ("errors", "SystemAway", "errors.SystemUnreachable"),
+        ("records", "Decide", "records.RecordBuilder"),
         ("cidr", "parse_cidrs", "parsing.cidr.parse_cidrs"),
         ("cidr", "address_in", "parsing.cidr.is_address_allowed"),
         ("rotation", "rotate", "rotation.passwords.rotate"),
         ("rotation", "Keeper", "rotation.passwords.RotationTarget"),
     ],
-    ids=["renamed", "moved", "moved and renamed", "now a package", "now a package and renamed"],
+    ids=["renamed", "renamed type alias", "moved", "moved and renamed", "now a package", "now a package and renamed"],
 )
 def test_deprecated_name_is_an_alias_of_its_replacement_and_warns_on_import(module, name, successor):
     successor = f"strongroom_node.sdk.{successor}"
@@ -69,7 +70,14 @@ def test_deprecated_aws_rotation_records_keep_their_storage_prefix():
 
 @pytest.mark.parametrize(
     ("function", "keyword"),
-    [(Connection.search, "asked"), (ProviderCache, "ask"), (bind_functions, "given"), (Reservation.give_up, "name")],
+    [
+        (Connection.search, "asked"),
+        (ProviderCache, "ask"),
+        (bind_functions, "given"),
+        (Reservation.give_up, "name"),
+        (Records.change, "decide"),
+        (Records.paths, "decide"),
+    ],
 )
 def test_function_signature_includes_the_deprecated_keyword(function, keyword):
     assert keyword in inspect.signature(function).parameters
@@ -111,6 +119,8 @@ def test_every_moved_module_is_importable_under_its_old_name_without_a_file():
     [
         (Path, ["roles"], "answer", "response_fields", FIELDS),
         (Path, ["roles"], "again", "rebuild_response", print),
+        (Path, ["roles"], "unrecorded", "unaudited_fields", frozenset({"key"})),
+        (Path, ["roles"], "opaque", "hides_captures", True),
         (EngineType, ["notes", ""], "make", "create", Engine),
     ],
 )
@@ -145,6 +155,11 @@ def test_function_that_moved_to_the_client_accepts_its_deprecated_keyword():
         fault_in = run_import("from strongroom_node.sdk.pem_files import fault_in")["fault_in"]
     with pytest.warns(DeprecationWarning, match="use pem_type$"):
         assert fault_in(b"", "ca.pem", wanted="CERTIFICATE").startswith("ca.pem")
+
+
+def test_renamed_enum_members_keep_their_names_and_values():
+    assert Where.OWN is Where("own") is Where.LOCAL
+    assert Where.USUAL is Where("usual") is Where.DEFAULT
 
 
 def test_renamed_field_keeps_its_position():

@@ -113,7 +113,7 @@ LIBRARY = EngineType(
         "shelves/{name}",
         fields={"name": Text(), "books": StringList(), "width": Int()},
         describe=msgspec.structs.asdict,
-        decide=_update_shelf,
+        build_record=_update_shelf,
         help="Manage shelves.",
     ),
 )

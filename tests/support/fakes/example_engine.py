@@ -170,7 +170,7 @@ ENGINE: Final = EngineType(
         *ROLES.paths(
             "roles/{name}",
             fields=_ROLE,
-            decide=lambda before, request: apply_request_fields(before or Role(), request),
+            build_record=lambda before, request: apply_request_fields(before or Role(), request),
             describe=msgspec.structs.asdict,
             help="Manage roles.",
             list_help="List roles.",

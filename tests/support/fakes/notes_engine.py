@@ -19,7 +19,7 @@ class Note(msgspec.Struct, frozen=True):
 NOTES, CONFIG = Records("note/", Note), Records("config", Note)
 RECORD = {
     "fields": {"text": Text("The text."), "ttl": Duration("Lifetime.")},
-    "decide": lambda before, request: apply_request_fields(before or Note(), request),
+    "build_record": lambda before, request: apply_request_fields(before or Note(), request),
     "describe": msgspec.structs.asdict,
 }
 

@@ -118,7 +118,7 @@ PATHS = (
             ),
         },
         describe=describe_role,
-        decide=_create_or_update_role,
+        build_record=_create_or_update_role,
         has_create=True,
         help="Manage roles.",
         list_help="List roles.",

@@ -150,7 +150,7 @@ _LIST_PATH, _ITEM_PATH = CERTIFICATES.paths(
         ),
     },
     describe=lambda certificate: {"aws_public_cert": certificate.pem, "type": certificate.type},
-    decide=build_certificate,
+    build_record=build_certificate,
     has_create=True,
     help="Manage the certificates that verify identity documents.",
     list_help="List the configured certificates.",

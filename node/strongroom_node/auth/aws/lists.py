@@ -226,7 +226,7 @@ def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[
                     "disable_periodic_tidy": Bool("Disable the periodic deletion of expired entries."),
                 },
                 describe=_describe_tidy,
-                decide=lambda before, request: apply_request_fields(before or default_config, request),
+                build_record=lambda before, request: apply_request_fields(before or default_config, request),
                 delete=TIDY[list_name].delete,
                 help="Configure the periodic deletion of expired entries.",
                 title=f"{title} tidy settings",

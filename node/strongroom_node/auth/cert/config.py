@@ -34,6 +34,6 @@ PATHS = CONFIG.paths(
     "config",
     fields=_FIELDS,
     describe=msgspec.structs.asdict,
-    decide=update_config,
+    build_record=update_config,
     help="Configure the cert auth method.",
 )

@@ -84,7 +84,7 @@ PATHS = ROLES.paths(
         **{name: REPLACED_FIELDS[name] for name in ("bound_cidrs", "max_ttl", "period", "policies", "ttl")},
     },
     describe=Role.describe,
-    decide=update_role,
+    build_record=update_role,
     help="Manage roles, which define the certificates that may log in.",
     list_help="List roles.",
     title="Trusted certificate",

@@ -21,7 +21,7 @@ from strongroom_node.auth.gcp.records import (
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Name, StringList, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import Decide, apply_request_fields
+from strongroom_node.sdk.records import RecordBuilder, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
@@ -150,8 +150,8 @@ def _list_warnings(role: Role) -> list[str]:
     return warnings
 
 
-async def _write_role(decide: Decide[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
-    role = await ROLES.change(engine, request, lambda before, request: validate_role(decide(before, request)))
+async def _write_role(build_record: RecordBuilder[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
+    role = await ROLES.change(engine, request, lambda before, request: validate_role(build_record(before, request)))
     warnings = _list_warnings(role)
     return Response(warnings=warnings) if warnings else None
 

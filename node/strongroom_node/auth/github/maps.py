@@ -23,7 +23,7 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
             "value": Text("Comma-separated list of policies.", of="/sys/policies/acl", label="Policies"),
         },
         read=read,
-        decide=lambda _before, request: str(request.get("value", "")),
+        build_record=lambda _before, request: str(request.get("value", "")),
         has_create=True,
         help=f"Manage the policies of {name}.",
         list_help=f"List the {name} map.",

@@ -73,7 +73,7 @@ PATHS = CONFIG.paths(
         ),
     },
     describe=_describe_config,
-    decide=build_config,
+    build_record=build_config,
     setting=False,  # as in Vault, a write that omits the write-only reviewer token removes it
     help="Configure the connection to the Kubernetes API.",
 )

@@ -87,7 +87,7 @@ PATHS = ROLES.paths(
         **REPLACED_FIELDS,
     },
     describe=_describe_role,
-    decide=update_role,
+    build_record=update_role,
     has_create=True,
     help="Manage roles, which map service accounts to policies.",
     list_help="List roles.",

@@ -44,7 +44,7 @@ def _declare_mapping_paths(
         f"{url}/{{name+}}",
         fields={"name": WrittenName(f"Name of the {description} in the directory."), **fields},
         read=read,
-        decide=_update_mapping,
+        build_record=_update_mapping,
         help=f"Manage the policies of a {description}.",
         list_help=f"List the {description}s that have a policy mapping.",
     )

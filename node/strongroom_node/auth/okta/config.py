@@ -63,7 +63,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={**_FIELDS, **TOKEN_FIELDS},
     describe=_describe_config,
-    decide=update_config,
+    build_record=update_config,
     has_create=True,
     help="Configure the Okta organization and the token parameters.",
 )

@@ -49,7 +49,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={**_FIELDS, **TOKEN_FIELDS},
     describe=Config.describe,
-    decide=update_config,
+    build_record=update_config,
     has_create=True,
     help="Configure the RADIUS server and the token parameters.",
 )

@@ -11,7 +11,7 @@ PATHS = USERS.paths(
         "policies": StringList("Policies granted at login.", of="/sys/policies/acl"),
     },
     describe=lambda policies: {"policies": list(policies)},
-    decide=lambda _before, request: sanitize_policies(request.get("policies", [])),
+    build_record=lambda _before, request: sanitize_policies(request.get("policies", [])),
     has_create=True,
     help="Register users to assign policies to them.",
     list_help="List registered users.",

@@ -106,7 +106,7 @@ PATHS = (
             "lease_max": Duration("Maximum lease TTL, including renewals."),
         },
         describe=_describe_lease,
-        decide=_parse_lease_config,
+        build_record=_parse_lease_config,
         help="Configure the lease TTLs of users.",
     ),
 )

@@ -129,7 +129,7 @@ PATHS = ROLES.paths(
         "policy": Unsupported("deprecated since Vault 0.11; use policy_document", deprecated=True),
         "arn": Unsupported("deprecated since Vault 0.11; use role_arns or policy_arns", deprecated=True),
     },
-    decide=build_role,
+    build_record=build_role,
     describe=msgspec.structs.asdict,
     help="Manage roles.",
     list_help="List roles.",

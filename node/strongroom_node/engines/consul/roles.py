@@ -126,7 +126,7 @@ PATHS = ROLES.paths(
         "lease": Duration("Former name of ttl."),
         "policy": Unsupported("Consul 1.11 removed tokens with embedded rules; name a policy in consul_policies"),
     },
-    decide=build_role,
+    build_record=build_role,
     describe=_describe_role,
     help="Manage roles.",
     list_help="List roles.",

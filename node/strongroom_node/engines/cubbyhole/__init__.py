@@ -89,14 +89,14 @@ PATHS: Final = (
         delete=delete,
         exists=secret_exists,
         arbitrary=True,
-        opaque=True,
+        hides_captures=True,
         help="Read, write or delete in the token's own storage.",
     ),
     Path(
         "{path*}",
         fields={**_PATH_FIELDS, **PAGE_FIELDS},
         list=list_names,
-        opaque=True,
+        hides_captures=True,
         help="List the token's own storage.",
     ),
 )

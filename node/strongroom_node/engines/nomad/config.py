@@ -142,7 +142,7 @@ PATHS = (
             "ttl": Duration("Default lease TTL of tokens.", common=True),
             "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
         },
-        decide=lambda _before, request: apply_request_fields(LeaseConfig(), request),
+        build_record=lambda _before, request: apply_request_fields(LeaseConfig(), request),
         delete=LEASE.delete,
         describe=msgspec.structs.asdict,
         help="Configure the leases of generated tokens.",

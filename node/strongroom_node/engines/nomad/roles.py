@@ -51,7 +51,7 @@ PATHS = ROLES.paths(
         ),
         "global": Bool("Whether tokens are replicated to all regions."),
     },
-    decide=update_role,
+    build_record=update_role,
     describe=_describe_role,
     has_create=True,
     help="Manage roles.",

@@ -158,7 +158,7 @@ PATHS = (
             "max_ttl": Duration("Maximum lease TTL, including renewals."),
         },
         describe=msgspec.structs.asdict,
-        decide=lambda _before, request: apply_request_fields(RabbitMQLeaseConfig(), request),
+        build_record=lambda _before, request: apply_request_fields(RabbitMQLeaseConfig(), request),
         help="Configure the lease TTLs of users.",
     ),
     *ROLES.paths(
@@ -177,7 +177,7 @@ PATHS = (
                 syntax="json",
             ),
         },
-        decide=build_role,
+        build_record=build_role,
         describe=_describe_role,
         help="Manage roles.",
         list_help="List roles.",

@@ -186,7 +186,7 @@ PATHS = (
         "config/zeroaddress",
         fields={"roles": StringList("Names of roles.", of="roles")},
         describe=lambda names: {"roles": names},
-        decide=_parse_role_names,
+        build_record=_parse_role_names,
         delete=ZERO_ADDRESS.delete,
         help="Configure the roles that can generate OTPs for any host.",
         title="Roles for any host",

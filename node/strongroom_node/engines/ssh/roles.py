@@ -177,7 +177,7 @@ _LIST_PATH, _ROLE_PATH = ROLES.paths(
     "roles/{role}",
     fields=_FIELDS,
     describe=_describe_role,
-    decide=_build_role,
+    build_record=_build_role,
     list=list_names,
     help="Create, read and delete roles.",
     list_help="List the names of roles.",

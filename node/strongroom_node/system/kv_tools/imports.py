@@ -176,7 +176,7 @@ PATHS: Final = (
     ),
     Path(
         "import/fields/{path+}",
-        opaque=True,
+        hides_captures=True,
         fields={"path": Text("Path of a role or a configuration.")},
         read=read_fields,
         sudo=True,
@@ -186,7 +186,7 @@ PATHS: Final = (
     ),
     Path(
         "import/secret/{path+}",
-        opaque=True,
+        hides_captures=True,
         fields={
             "path": Text("Mount and name of the secret, such as secret/team/db."),
             "history": Map("The metadata and all versions.", secret=True, max_length=OBJECT_BYTES_MAX),
@@ -199,7 +199,7 @@ PATHS: Final = (
     ),
     Path(
         "import/transit-key/{path+}",
-        opaque=True,
+        hides_captures=True,
         fields={
             "path": Text("Mount and name of the key, such as transit/orders."),
             "key": Map("The key's settings and exported versions.", secret=True, max_length=OBJECT_BYTES_MAX),

@@ -378,7 +378,7 @@ PATHS: Final = (
         in_namespaces=True,
         body_bytes_max=64 << 10,
         response_fields=RESPONSE_FIELDS,
-        unrecorded=UNRECORDED,
+        unaudited_fields=UNRECORDED,
         help="Restore KV v2 secrets to their state at an earlier time.",
         description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",
     ),

@@ -194,7 +194,7 @@ PATHS = allow_in_namespaces(
     ),
     Path(
         "remount/status/{migration_id}",
-        opaque=True,
+        hides_captures=True,
         fields={"migration_id": Text("Migration ID that the remount returned.")},
         read=read_remount_status,
         where=Where.ACTIVE,

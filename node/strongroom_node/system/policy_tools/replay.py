@@ -356,7 +356,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,
-        unrecorded=frozenset({"requests"}),
+        unaudited_fields=frozenset({"requests"}),
         body_bytes_max=2 * BODY_BYTES_MAX,
         response_fields={
             **PERIOD_RESPONSE_FIELDS,

@@ -122,7 +122,7 @@ def _declare_path(
         scan=_create_handler(endpoint, "SCAN"),
         unauthenticated=is_unauthenticated,
         arbitrary=True,
-        unrecorded=SECRET_FIELDS,
+        unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
         on_secondary=on_secondary,
         help=help_text,

@@ -64,7 +64,7 @@ PATHS: Final = (
         },
         update=submit_key,
         sudo=True,
-        unrecorded=SECRET_FIELDS,
+        unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL,
         help="Submit a key share to a seal change.",

@@ -167,11 +167,11 @@ PATHS = (
         update=decode_token,
         where=Where.ANY,
         unauthenticated=True,
-        unrecorded=SECRET_FIELDS,
+        unaudited_fields=SECRET_FIELDS,
         on_secondary=OnSecondary.LOCAL,
         help="Decode a generated root token.",
     ),
-    Path("seal", update=seal_node, sudo=True, where=Where.OWN, on_secondary=OnSecondary.LOCAL, help="Seal the node."),
+    Path("seal", update=seal_node, sudo=True, where=Where.LOCAL, on_secondary=OnSecondary.LOCAL, help="Seal the node."),
     Path(
         "step-down",
         update=step_down,

@@ -292,7 +292,7 @@ PATHS: Final = allow_in_namespaces(
     ),
     Path(
         "sync/associations/{mount}/{secret_name+}",
-        opaque=True,
+        hides_captures=True,
         fields=_SECRET_FIELDS,
         read=read_secret_destinations,
         response_fields=_DESTINATIONS_RESPONSE,

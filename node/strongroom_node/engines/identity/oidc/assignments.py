@@ -31,7 +31,7 @@ PATHS = ASSIGNMENTS.paths(
         "group_ids": StringList("IDs of groups whose members may log in.", of="/identity/group/id", label="Groups"),
     },
     describe=msgspec.structs.asdict,
-    decide=lambda before, request: apply_request_fields(before or Assignment(), request),
+    build_record=lambda before, request: apply_request_fields(before or Assignment(), request),
     help="Manage assignments, which define who may log in to clients.",
     list_help="List the names of assignments.",
     title="OIDC assignment",

@@ -37,7 +37,7 @@ PATHS = SCOPES.paths(
         "description": Text("Description of the scope."),
     },
     describe=msgspec.structs.asdict,
-    decide=_update_scope,
+    build_record=_update_scope,
     help="Create, read and delete scopes.",
     list_help="List the names of scopes.",
     title="OIDC scope",

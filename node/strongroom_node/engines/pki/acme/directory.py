@@ -224,7 +224,7 @@ def _build_paths() -> Iterator[Path]:
                 fields={**_JWS_FIELDS, **fields, **identifiers},
                 update=handler,
                 unauthenticated=True,
-                where=Where.USUAL,
+                where=Where.DEFAULT,
                 help="ACME protocol endpoint.",
             )
         yield Path(
