@@ -1,6 +1,6 @@
 """This node's feed of events: it reads each event once for all subscriptions, and schedules their sending.
 
-A *turn* is a time slice in which one subscription sends its events.
+Each subscription sends its events in time slices, which the feed schedules.
 """
 
 import asyncio
@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from strongroom_node.events.log import EventLog, LoggedEvent
-from strongroom_node.events.turns import TurnQueue, TurnRequest
+from strongroom_node.events.time_slices import TimeSliceQueue, TimeSliceRequest
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
 
 TICK_SECONDS: Final = 1.0
-"""How often every subscription gets a turn without new events, in which it checks its token."""
+"""How often every subscription gets a slice without new events, in which it checks its token."""
 
 CACHED_EVENTS_MAX: Final = 1024
 _READ_BATCH_EVENTS: Final = 16
@@ -49,9 +49,9 @@ class EventFeed:
         """None while subscriptions are rejected."""
         self._next_event_by_position: OrderedDict[str, CachedEvent] = OrderedDict()
         self._waiters: set[asyncio.Future[float]] = set()
-        self._idle_waiters: dict[asyncio.Future[float], TurnRequest] = {}
-        """The waiters that had processed every event. The others are in `_turns`."""
-        self._turns = TurnQueue()
+        self._idle_waiters: dict[asyncio.Future[float], TimeSliceRequest] = {}
+        """The waiters that had processed every event. The others are in `_slices`."""
+        self._slices = TimeSliceQueue()
         self._last_seen_position = ""
         self._wakeup = asyncio.Event()
 
@@ -75,18 +75,18 @@ class EventFeed:
             return cached
         return self._next_event_by_position.get(position)
 
-    async def wait_for_turn(self, position: str, generation: int, tenant: str, previous_turn_seconds: float) -> float:
-        """Wait for a turn after the next event or tick, and return its length in seconds.
+    async def wait_for_slice(self, position: str, generation: int, tenant: str, previous_slice_seconds: float) -> float:
+        """Wait for a slice after the next event or tick, and return its length in seconds.
 
         Raises FeedEnded if the subscriptions of `generation` have been closed.
         """
         self._require_generation(generation)
         waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
-        request = TurnRequest(waiter, position, tenant, previous_turn_seconds)
+        request = TimeSliceRequest(waiter, position, tenant, previous_slice_seconds)
         if position == self.log.get_position():
             self._idle_waiters[waiter] = request
         else:
-            self._turns.add(request)
+            self._slices.add(request)
             self._wakeup.set()
         self._waiters.add(waiter)
         try:
@@ -124,16 +124,16 @@ class EventFeed:
     async def run(
         self, get_node_state: Callable[[], NodeState], start_recording: Callable[[], Awaitable[None]]
     ) -> None:
-        """Schedule the subscriptions' turns. `start_recording` returns once this node sees that recording is on."""
+        """Schedule the subscriptions' slices. `start_recording` returns once this node sees that recording is on."""
         self._start_recording = start_recording
         loop = asyncio.get_running_loop()
         next_tick = loop.time() + TICK_SECONDS
         try:
             while True:
                 yielded_at = time.perf_counter()
-                await asyncio.sleep(0)  # the granted turns run now
+                await asyncio.sleep(0)  # the granted slices run now
                 iteration_seconds = time.perf_counter() - yielded_at
-                if not self._turns:
+                if not self._slices:
                     with suppress(TimeoutError):
                         async with asyncio.timeout_at(next_tick):
                             await self._wakeup.wait()
@@ -145,7 +145,7 @@ class EventFeed:
                     self.end_all(NO_QUORUM)
                 elif self._idle_waiters:
                     self._queue_idle(is_tick=is_tick)
-                self._turns.grant_slice(iteration_seconds)
+                self._slices.grant_slices(iteration_seconds)
         finally:
             self.close()
 
@@ -157,4 +157,4 @@ class EventFeed:
             for request in [
                 request for request in self._idle_waiters.values() if is_tick or request.position != position
             ]:
-                self._turns.add(self._idle_waiters.pop(request.granted))
+                self._slices.add(self._idle_waiters.pop(request.granted))

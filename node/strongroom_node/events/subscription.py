@@ -62,20 +62,20 @@ class Subscription:
         self._reserve_slot = reserve
         self._tenant = tenant
         self._is_json = is_json
-        self._previous_turn_seconds = 0.0
+        self._previous_slice_seconds = 0.0
         self._checked_tick = self._pinged_tick = feed.tick_count
         self._cleanup = ExitStack()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """Yield an empty chunk once a slot is reserved, then the frames of each turn, and finally a close frame."""
+        """Yield an empty chunk once a slot is reserved, then the frames of each slice, and finally a close frame."""
         self._cleanup.enter_context(self._reserve_slot())
         yield b""
         try:
             while True:
-                seconds = await self._feed.wait_for_turn(
-                    self._position, self._generation, self._tenant, self._previous_turn_seconds
+                seconds = await self._feed.wait_for_slice(
+                    self._position, self._generation, self._tenant, self._previous_slice_seconds
                 )
-                yield await self._take_turn(seconds)
+                yield await self._run_slice(seconds)
         except EventsLost:
             code, reason = EVENTS_LOST, LOST_MESSAGE
         except PermissionDenied:
@@ -95,7 +95,7 @@ class Subscription:
         """Release the slot."""
         self._cleanup.close()
 
-    async def _take_turn(self, seconds: float) -> bytes:
+    async def _run_slice(self, seconds: float) -> bytes:
         """Return the next frames, and advance the position only if all of them are returned."""
         position, tick = self._position, self._feed.tick_count
         frames: list[bytes] = []
@@ -109,13 +109,13 @@ class Subscription:
             while (cached := self._feed.get_next(position)) is not None:
                 event = cached.logged.event
                 if self._selector.matches(event):
-                    is_allowed = is_allowed or self._access.authorize()  # in each turn: no event follows a revocation
+                    is_allowed = is_allowed or self._access.authorize()  # in each slice: no event follows a revocation
                     if is_allowed(event):
                         frames.append(self._get_frame(cached))
                 position = event.id
                 if time.perf_counter() - started_at >= seconds:
                     break
-            self._previous_turn_seconds = time.perf_counter() - started_at
+            self._previous_slice_seconds = time.perf_counter() - started_at
         except PolicyNotCompiled:
             if not frames:
                 await self._access.compile_policies(event)

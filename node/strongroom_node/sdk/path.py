@@ -46,7 +46,7 @@ class Where(Enum):
     LOCAL = "own"  # the receiving node, about its own state; never forwarded
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
-    # Aliases for the names of earlier releases.
+    # The names of earlier releases. Unlike other aliases they do not warn, so that they stay members of the enum.
     USUAL = DEFAULT
     OWN = LOCAL
 

@@ -157,7 +157,7 @@ def test_function_that_moved_to_the_client_accepts_its_deprecated_keyword():
         assert fault_in(b"", "ca.pem", wanted="CERTIFICATE").startswith("ca.pem")
 
 
-def test_renamed_enum_members_keep_their_names_and_values():
+def test_renamed_enum_members_are_found_by_their_old_names_and_values():
     assert Where.OWN is Where("own") is Where.LOCAL
     assert Where.USUAL is Where("usual") is Where.DEFAULT
 

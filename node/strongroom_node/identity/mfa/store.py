@@ -107,12 +107,12 @@ class MFAStore:
         """Yield all enforcements, sorted by name, reading each one lazily."""
         return self._iter_records(records.ENFORCEMENT, records.decode_enforcement)
 
-    async def put_enforcement(self, name: str, decide: Callable[[Enforcement], Enforcement]) -> None:
-        """Apply `decide` to an enforcement, or to an empty one. Raise BadRequest if a method does not exist."""
+    async def put_enforcement(self, name: str, build: Callable[[Enforcement], Enforcement]) -> None:
+        """Apply `build` to an enforcement, or to an empty one. Raise BadRequest if a method does not exist."""
         path = records.ENFORCEMENT + encode_name(name)
         with self.view.transaction() as tx:
             before = tx.get_checked(path, records.decode_enforcement)
-            updated = decide(before or Enforcement(id=random_uuid(), name=name, mfa_method_ids=()))
+            updated = build(before or Enforcement(id=random_uuid(), name=name, mfa_method_ids=()))
             if any(self._read_method(tx, method_id) is None for method_id in updated.mfa_method_ids):
                 raise BadRequest("one of the provided method ids doesn't exist")
             tx.put(path, records.encode(updated))

@@ -367,7 +367,7 @@ RESPONSE_FIELDS: Final[dict[str, Field]] = {
     ),
     "problem_count": Int("Total number of problems."),
 }
-UNRECORDED: Final = frozenset({"changes", "problems"})
+UNAUDITED_FIELDS: Final = frozenset({"changes", "problems"})
 """Each change has its own audit entries, and hashing thousands of them again would stall the node."""
 
 PATHS: Final = (
@@ -378,7 +378,7 @@ PATHS: Final = (
         in_namespaces=True,
         body_bytes_max=64 << 10,
         response_fields=RESPONSE_FIELDS,
-        unaudited_fields=UNRECORDED,
+        unaudited_fields=UNAUDITED_FIELDS,
         help="Restore KV v2 secrets to their state at an earlier time.",
         description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",
     ),

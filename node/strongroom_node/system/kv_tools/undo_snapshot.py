@@ -17,7 +17,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 from strongroom_node.system.kv_tools.location import KVLocation, load_caller, resolve_location
-from strongroom_node.system.kv_tools.undo import FIELDS, RESPONSE_FIELDS, UNRECORDED, FolderUndo, parse_time
+from strongroom_node.system.kv_tools.undo import FIELDS, RESPONSE_FIELDS, UNAUDITED_FIELDS, FolderUndo, parse_time
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -88,7 +88,7 @@ PATHS: Final = (
         where=Where.LOCAL,
         sudo=True,
         response_fields=RESPONSE_FIELDS,
-        unaudited_fields=UNRECORDED,
+        unaudited_fields=UNAUDITED_FIELDS,
         upload=True,
         streams=True,
         help="Restore KV v2 secrets to their state in a snapshot.",

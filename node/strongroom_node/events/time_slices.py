@@ -1,0 +1,59 @@
+"""Fair scheduling of the time slices in which subscriptions send their events."""
+
+import asyncio
+from collections import deque
+from typing import Final, NamedTuple
+
+BUDGET_SECONDS_MIN: Final = 0.002
+BUDGET_SECONDS_MAX: Final = 0.01
+"""The time of all slices in one iteration of the event loop, for which other requests have to wait."""
+
+ITERATION_SHARE: Final = 1 / 3
+"""Within those limits, the budget is this share of the previous iteration. A fixed one would lag behind writers."""
+
+SLICE_SECONDS_MIN: Final = 0.00025
+"""In shorter slices, most of the time would go to looking up the token and writing to the socket."""
+
+
+class TimeSliceRequest(NamedTuple):
+    """A waiting subscription. The result of `granted` is the length of its slice in seconds."""
+
+    granted: asyncio.Future[float]
+    position: str
+    tenant: str
+    previous_slice_seconds: float
+    """One event can take longer than a whole slice, because the caller chooses the filter."""
+
+
+class TimeSliceQueue:
+    """Serves tenants round-robin, so that a tenant with many or slow subscriptions delays mostly its own events."""
+
+    def __init__(self) -> None:
+        self._requests_by_tenant: dict[str, deque[TimeSliceRequest]] = {}
+        self._count = 0
+
+    def __len__(self) -> int:
+        """Return the number of requests."""
+        return self._count
+
+    def add(self, request: TimeSliceRequest) -> None:
+        """Queue a request behind those of its tenant."""
+        self._requests_by_tenant.setdefault(request.tenant, deque()).append(request)
+        self._count += 1
+
+    def grant_slices(self, previous_iteration_seconds: float) -> None:
+        """Grant the slices of one iteration. The fewer subscriptions wait, the longer their slices are."""
+        budget_seconds = min(max(previous_iteration_seconds * ITERATION_SHARE, BUDGET_SECONDS_MIN), BUDGET_SECONDS_MAX)
+        remaining_slices: float = min(self._count, round(budget_seconds / SLICE_SECONDS_MIN))
+        slice_seconds = budget_seconds / max(1, remaining_slices)
+        while self._count and remaining_slices > 0:
+            tenant = next(iter(self._requests_by_tenant))
+            requests = self._requests_by_tenant.pop(tenant)
+            while requests and remaining_slices > 0:
+                request = requests.popleft()
+                self._count -= 1
+                if not request.granted.done():
+                    request.granted.set_result(slice_seconds)
+                    remaining_slices -= max(1.0, request.previous_slice_seconds / slice_seconds)
+            if requests:
+                self._requests_by_tenant[tenant] = requests
