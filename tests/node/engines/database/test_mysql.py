@@ -170,7 +170,7 @@ async def test_end_sessions_reports_its_missing_privileges(node, mariadb, limite
     with closing(pymysql.connect(host="127.0.0.1", port=mariadb.port, **account)) as session:
         for privilege in ("PROCESS", "CONNECTION ADMIN" if isinstance(mariadb, MariaDB) else "CONNECTION_ADMIN"):
             error = await node.expect_error("update", "sys/leases/revoke", **revocation)
-            assert "needs PROCESS and CONNECTION_ADMIN" in str(error)
+            assert "requires the privileges PROCESS and CONNECTION_ADMIN" in str(error)
             assert list_dynamic_users(mariadb) == []
             fetch_rows(mariadb, f"GRANT {privilege} ON *.* TO maker@'%'")
             await node.request("update", "database/reset/my")
