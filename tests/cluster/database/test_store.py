@@ -192,7 +192,9 @@ async def test_node_with_a_duplicate_node_id_does_not_start(harness: DatabaseHar
     duplicates = DatabaseHarness(tmp_path / "other", harness.url, harness.table)
     duplicates.folder.mkdir()
     for name in "ab":
-        with pytest.raises(StorageError, match=f'node_id "{name}" is in use by a node at 127.0.0.1, .* is 127.0.0.1:1'):
+        with pytest.raises(
+            StorageError, match=f'node_id "{name}" is in use by a node at 127.0.0.1, .* is at 127.0.0.1:1'
+        ):
             await duplicates.start(name)
     assert leader.log.is_active
     other_cluster = DatabaseHarness(duplicates.folder, harness.url)

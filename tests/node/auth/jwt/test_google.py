@@ -73,7 +73,7 @@ async def test_service_account_key_can_be_a_file_and_is_never_returned(log_in, o
     ("settings", "message"),
     [
         ({"gsuite_admin_impersonate": ""}, "status 403 .PERMISSION_DENIED"),
-        ({"groups_recurse_max_depth": 9}, "more than 3 requests"),
+        ({"groups_recurse_max_depth": 9}, "exceeded 3 requests"),
         ({"groups_recurse_max_depth": -1}, "invalid provider_config.*groups_recurse_max_depth"),
         ({"gsuite_service_account": '{"client_email": "a", "private_key": "b"}'}, "neither a service account's JSON"),
         ({"gsuite_service_account": "missing.json"}, "neither a service account's JSON"),

@@ -51,7 +51,7 @@ async def test_roleset_issues_access_tokens_for_a_service_account_with_its_iam_r
     await node.request("update", "gcp/roleset/web/rotate-key")
     assert len(account.keys.keys() - {old_key}) == len(account.keys) == 1
     assert await node.request("read", "gcp/roleset/web/token")
-    assert "needs service_account_key" in await explain_rejection(node, "read", "gcp/roleset/web/key")
+    assert "requires service_account_key" in await explain_rejection(node, "read", "gcp/roleset/web/key")
 
 
 async def test_service_account_is_replaced_only_by_new_bindings_or_a_rotation(node, gcp, root_account):
@@ -80,7 +80,7 @@ async def test_invalid_input_is_rejected_without_calling_gcp(node, gcp, app):
         ("roleset/old", {"secret_type": "access_token"}, "cannot change secret_type"),
         ("roleset/old", {"project": "other"}, "cannot change project"),
         ("roleset/old/key", {"key_type": "PEM"}, "key_type must be one of"),
-        ("roleset/old/rotate-key", {}, "needs access_token"),
+        ("roleset/old/rotate-key", {}, "requires access_token"),
         ("roleset/a/token", {}, 'roleset "a" does not exist'),
         ("static-account/a", TOKENS, "service_account_email is required"),
         ("impersonated-account/a", {"service_account_email": app.email, "ttl": "13h", **TOKENS}, "12 hours"),
@@ -269,7 +269,7 @@ async def test_account_write_retries_until_a_new_service_account_has_propagated(
     await node.request("update", f"gcp/{kind}/app", service_account_email=app.email, **TOKENS)
     assert gcp.tokens[(await node.request("read", f"gcp/{kind}/app/token")).data["token"]][0] is app
     mistyped = {"service_account_email": f"x{app.email}", **TOKENS}
-    assert "waited 80 s" in await explain_rejection(node, "update", f"gcp/{kind}/other", **mistyped)
+    assert "retried for 80 s" in await explain_rejection(node, "update", f"gcp/{kind}/other", **mistyped)
 
 
 async def test_static_account_creation_retries_for_at_most_80_seconds_in_total(node, gcp, app):
