@@ -42,8 +42,8 @@ FORWARD_TIMEOUT_SECONDS: Final = 90.0
 INDEX_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the index that its client requires."""
 
-_NEEDS_ACTIVE_NODE: Final = frozenset({Where.DEFAULT, Where.ACTIVE})
-_LOCAL: Final = Where.LOCAL
+_NEEDS_ACTIVE_NODE: Final = frozenset({Where.USUAL, Where.ACTIVE})
+_OWN: Final = Where.OWN
 _RETRY_SECONDS: Final = 0.05
 _NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
@@ -296,7 +296,7 @@ class Gateway:
         if request.operation in READ_OPERATIONS:
             if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
                 return True
-            if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.LOCAL:
+            if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.OWN:
                 return True
             return required_index.should_forward and required_index.index > self._log.applied_index
         return self._select_node(request) in _NEEDS_ACTIVE_NODE
@@ -389,4 +389,4 @@ def _is_read_only(request: Request) -> bool:
 
 def _is_node_local(request: Request) -> bool:
     """Return whether every node serves the request's path itself."""
-    return request.declaration is not None and request.declaration.where is _LOCAL
+    return request.declaration is not None and request.declaration.where is _OWN

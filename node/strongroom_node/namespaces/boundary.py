@@ -165,7 +165,7 @@ class Boundary:
     def select_node(self, request: Request) -> Where:
         """Return which node should handle a request."""
         route, path = self.find_route(request)
-        return Where.DEFAULT if route is None else route.select_node(path, request.operation)
+        return Where.USUAL if route is None else route.select_node(path, request.operation)
 
     def is_replayable(self, request: Request) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""

@@ -41,14 +41,10 @@ _OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
 class Where(Enum):
     """Which node of a cluster handles a path."""
 
-    DEFAULT = "usual"  # the receiving node handles reads, the active node everything else
+    USUAL = "usual"  # the receiving node handles reads, the active node everything else
     ANY = "any"  # the receiving node, for any operation: the path rarely or never writes
-    LOCAL = "own"  # the receiving node, about its own state; never forwarded
+    OWN = "own"  # the receiving node, about its own state; never forwarded
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
-
-    # The names of earlier releases. Unlike other aliases they do not warn, so that they stay members of the enum.
-    USUAL = DEFAULT
-    OWN = LOCAL
 
 
 @renamed_fields(
@@ -119,7 +115,7 @@ class Path:
     verbatim: bool = False
     response_fields: Mapping[str, Field] = field(default_factory=dict)
     setting: bool = False
-    where: Where = Where.DEFAULT
+    where: Where = Where.USUAL
     writes: Writes | None = None
     record: Record | None = None
     rebuild_response: Handler | None = None

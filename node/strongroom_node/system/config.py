@@ -188,7 +188,7 @@ PATHS = (
     Path(
         "config/state/sanitized",
         read=read_sanitized_config,
-        where=Where.LOCAL,
+        where=Where.OWN,
         on_secondary=OnSecondary.LOCAL,
         help="Show the configuration of this node without secrets.",
     ),
@@ -197,7 +197,7 @@ PATHS = (
         fields={"subsystem": Text("Subsystem to reload, such as license.")},
         update=reload_subsystem,
         sudo=True,
-        where=Where.LOCAL,
+        where=Where.OWN,
         help="Reload a subsystem's configuration.",
     ),
 )

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams, Where
+from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams
 from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -155,11 +155,6 @@ def test_function_that_moved_to_the_client_accepts_its_deprecated_keyword():
         fault_in = run_import("from strongroom_node.sdk.pem_files import fault_in")["fault_in"]
     with pytest.warns(DeprecationWarning, match="use pem_type$"):
         assert fault_in(b"", "ca.pem", wanted="CERTIFICATE").startswith("ca.pem")
-
-
-def test_renamed_enum_members_are_found_by_their_old_names_and_values():
-    assert Where.OWN is Where("own") is Where.LOCAL
-    assert Where.USUAL is Where("usual") is Where.DEFAULT
 
 
 def test_renamed_field_keeps_its_position():

@@ -120,7 +120,7 @@ class ApprovalStep:
     def admit(self, request: Request, decision: Decision) -> None:
         """Mark a request as controlled. Raises RequestError if it could never run."""
         declaration = request.declaration
-        if declaration is not None and (declaration.where is Where.LOCAL or declaration.streams):
+        if declaration is not None and (declaration.where is Where.OWN or declaration.streams):
             raise PermissionDenied(
                 "permission denied: the request needs approval, which node-local and streaming paths do not support"
             )

@@ -70,7 +70,7 @@ class Route:
         """Return which node should handle a request, based on this node's state."""
         match = self.match(full_path[len(self.mount.path) :], operation)
         if match is None:
-            return Where.DEFAULT
+            return Where.USUAL
         path, captures = match
         if path.writes is None:
             return path.where
@@ -79,7 +79,7 @@ class Route:
             will_write = path.writes(self.engine, captures if named_path is None else named_path.read(captures))
         except StorageError:
             return path.where  # the handler will hit the same error, after authorization
-        return Where.DEFAULT if will_write else path.where
+        return Where.USUAL if will_write else path.where
 
     def is_replayable(self, full_path: str, operation: Operation) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""

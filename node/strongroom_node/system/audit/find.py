@@ -216,7 +216,7 @@ PATHS: Final = (
         },
         update=find_entries,
         sudo=True,
-        where=Where.LOCAL,
+        where=Where.OWN,
         response_fields={
             "device": Text("The device that was searched."),
             "entries": AnyValue("The requests, newest first, with time, caller, remote address and outcome."),

@@ -60,7 +60,7 @@ PATHS = (
         "storage/raft/snapshot",
         read=save_snapshot,
         update=restore_snapshot,
-        where=Where.LOCAL,
+        where=Where.OWN,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         on_secondary_write=OnSecondary.NO_REDIRECT,
         upload=True,
@@ -74,7 +74,7 @@ PATHS = (
     Path(
         "storage/raft/snapshot-force",
         update=force_restore_snapshot,
-        where=Where.LOCAL,
+        where=Where.OWN,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         on_secondary_write=OnSecondary.NO_REDIRECT,
         upload=True,
@@ -85,7 +85,7 @@ PATHS = (
     Path(
         "storage/raft/snapshot-verify",
         update=verify_snapshot,
-        where=Where.LOCAL,
+        where=Where.OWN,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         upload=True,
         streams=True,

@@ -85,7 +85,7 @@ PATHS: Final = (
         "undo/snapshot",
         fields=FIELDS,
         update=undo_from_snapshot,
-        where=Where.LOCAL,
+        where=Where.OWN,
         sudo=True,
         response_fields=RESPONSE_FIELDS,
         unaudited_fields=UNAUDITED_FIELDS,

@@ -224,7 +224,7 @@ def _build_paths() -> Iterator[Path]:
                 fields={**_JWS_FIELDS, **fields, **identifiers},
                 update=handler,
                 unauthenticated=True,
-                where=Where.DEFAULT,
+                where=Where.USUAL,
                 help="ACME protocol endpoint.",
             )
         yield Path(
