@@ -41,7 +41,9 @@ async def write_snapshot(count: int, folder: Path, file: Path) -> None:
         for start in range(0, count, BATCH_SECRETS):
             with view.transaction() as tx:
                 for number in range(start, min(start + BATCH_SECRETS, count)):
-                    secret = msgspec.structs.replace(new_secret(1), current=1, versions=(record.SecretVersion(1),))
+                    secret = msgspec.structs.replace(
+                        new_secret(1), current_version=1, versions=(record.SecretVersion(1),)
+                    )
                     tx.put(f"{METADATA}team{number // 1000}/key{number}", record.encode(secret))
                     tx.put(build_data_key(secret, 1), BODY)
             await tx.commit()

@@ -182,7 +182,7 @@ class Session:
         self._on_pending(pending.accessor)
         try:
             await self._wait_for_decision(pending, token)
-        except (asyncio.CancelledError, ClientError):  # nothing else has the token, so an approval would be in vain
+        except (asyncio.CancelledError, ClientError):  # nothing else has the token, so an approval would be unusable
             with contextlib.suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(approval.WITHDRAW_TIMEOUT_SECONDS):
                     await self.request("PUT", pending.deny_path, {"accessor": pending.accessor}, token=token, retries=0)

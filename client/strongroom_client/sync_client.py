@@ -31,7 +31,7 @@ WRAP = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
 """Default wrapping TTL for `WRAP`, whose response is useful only when wrapped. Vault's client does the same."""
 
-_NOT_RUN = "the request was not executed: it requires approval, and this command cannot wait for it"
+_APPROVAL_REQUIRED_MESSAGE = "the request was not executed: it requires approval, and this command cannot wait for it"
 
 
 class DryRun(ClientError):
@@ -108,7 +108,7 @@ class SyncClient:
         response = self._send_with_retries(request)
         if response.get_header(APPROVAL_HEADER):
             if self._on_pending is None:
-                raise ResponseInvalid(_NOT_RUN)
+                raise ResponseInvalid(_APPROVAL_REQUIRED_MESSAGE)
             response = self._on_pending(self, path, response)
         if response.status < 300:
             return response
@@ -159,7 +159,7 @@ class SyncClient:
                 response = self._open_response(redirected, upload, timeout_seconds)
         if response.headers.get(APPROVAL_HEADER):  # the body would be taken for the download
             response.close()
-            raise ResponseInvalid(_NOT_RUN)
+            raise ResponseInvalid(_APPROVAL_REQUIRED_MESSAGE)
         if response.status < 300:
             return response
         raise build_api_error(request, _read_response(response))

@@ -36,14 +36,14 @@ def build_alpn_protocols(name: str) -> dict[str, int]:
     return {f"{name}/{number}": number for number in range(LATEST_FORMAT, 0, -1)}
 
 
-def encode_for_oldest_format(message: WireMessage, message_formats: Mapping[type[WireMessage], int]) -> bytes | None:
+def encode_for_oldest_format(message: WireMessage, field_counts: Mapping[type[WireMessage], int]) -> bytes | None:
     """Encode a message for the first release, or return None if that release lacks the message type.
 
-    `message_formats` maps each type to the number of fields that it had in that release.
+    `field_counts` maps each type to the number of fields that it had in that release.
     """
-    if type(message) not in message_formats:
+    if type(message) not in field_counts:
         return None
-    fields = msgspec.structs.astuple(message)[: message_formats[type(message)]]
+    fields = msgspec.structs.astuple(message)[: field_counts[type(message)]]
     return _encode((type(message).__struct_config__.tag, *fields))
 
 

@@ -66,11 +66,11 @@ class GroupCommit:
         self._last_future = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
         self._last_future.resolve(0)
         self._drain_waiters: list[Callable[[], None]] = []
-        self.batches = ObservationRing()  # writes in each command
+        self.batch_sizes = ObservationRing()  # writes in each command
         log.watch(self._handle_leadership_change)
 
     @property
-    def waiting(self) -> int:
+    def queued_count(self) -> int:
         """Return the number of writes that are queued but not yet proposed."""
         return len(self._queue)
 
@@ -156,7 +156,7 @@ class GroupCommit:
             batch = self._dequeue_batch()
             self._is_proposed = True
             self._proposed_at = self._clock()
-            self.batches.observe(len(batch))
+            self.batch_sizes.observe(len(batch))
             proposal = self._log.propose(encode_write([op for write in batch for op in write.operations]))
             if proposal.done():
                 self._resolve_batch(batch, proposal)

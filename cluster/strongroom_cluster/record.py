@@ -43,7 +43,7 @@ class RecordHeader:
     length: int
     index: int
     term: int
-    durable: int
+    durable_index: int
     data_crc: int
 
     @property
@@ -61,9 +61,9 @@ class RecordState(Enum):
     CORRUPT = "corrupt"  # no interrupted write explains this
 
 
-def encode(index: int, term: int, durable: int, data: bytes) -> bytes:
+def encode(index: int, term: int, durable_index: int, data: bytes) -> bytes:
     """Encode a record for `data`."""
-    fields = _FIELDS.pack(len(data), index, term, durable, crc32(data))
+    fields = _FIELDS.pack(len(data), index, term, durable_index, crc32(data))
     return b"".join((fields, _CRC.pack(crc32(fields)), data, bytes([END_MARK])))
 
 
@@ -135,7 +135,11 @@ def find_durability_proof(buffer: bytes, offset: int, index: int) -> tuple[int, 
         while position >= 0:
             start = position - 4
             header = decode_header(written_data, start) if start > offset else None
-            if header is not None and header.durable >= index and read_data(written_data, start, header) is not None:
+            if (
+                header is not None
+                and header.durable_index >= index
+                and read_data(written_data, start, header) is not None
+            ):
                 candidates.append((start, header))
                 break
             position = written_data.find(index_prefix, position + 1)

@@ -87,8 +87,8 @@ class LocalStore:
         self.backend = backend
         self.log = log
         self.history = history
-        self.group = GroupCommit(log, describe_disk_shortage=lambda: _DISK_FULL_MESSAGE)
-        self.barrier = Barrier(backend, self.group, clock)
+        self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: _DISK_FULL_MESSAGE)
+        self.barrier = Barrier(backend, self.group_commit, clock)
         self._files = files
         self._is_closed = False
 
@@ -120,7 +120,7 @@ class LocalStore:
         if self._is_closed:
             return
         self._is_closed = True
-        await self.group.drain()
+        await self.group_commit.drain()
         self.barrier.seal()
         is_clean = self.log.is_active
         await self.log.close()

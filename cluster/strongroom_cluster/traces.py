@@ -20,21 +20,21 @@ FIRST_TAGGING_FORMAT: Final = 2
 """The first format whose active nodes tag requests. Until all members support it, a missing tag proves nothing."""
 
 
-def build_request_tag(request: str, count: int) -> Operation:
+def build_request_tag(request_id: str, count: int) -> Operation:
     """Return the operation that tags the preceding `count` operations as belonging to a request."""
-    return REQUEST_TAG_PREFIX + f"{request}/{count}".encode(), None
+    return REQUEST_TAG_PREFIX + f"{request_id}/{count}".encode(), None
 
 
 class TracedWrite(NamedTuple):
     """A transaction of a request: the index of its log entry, and the keys that it wrote or deleted, in order."""
 
-    entry: int
+    log_index: int
     keys: tuple[str, ...]
 
 
 class _Trace(NamedTuple):
     active_term: int
-    written: list[TracedWrite]
+    writes: list[TracedWrite]
 
 
 class RequestTraces:
@@ -44,18 +44,18 @@ class RequestTraces:
         self._traces: dict[bytes, _Trace] = {}
         self._active_term = 0
 
-    def start_trace(self, request: str, active_term: int) -> None:
+    def start_trace(self, request_id: str, active_term: int) -> None:
         """Start tracing a request. A leadership that started after `active_term` never executes it."""
-        self._traces[request.encode()] = _Trace(active_term, [])
+        self._traces[request_id.encode()] = _Trace(active_term, [])
 
-    def stop_trace(self, request: str) -> None:
+    def stop_trace(self, request_id: str) -> None:
         """Stop tracing a request that has completed or was abandoned."""
-        self._traces.pop(request.encode(), None)
+        self._traces.pop(request_id.encode(), None)
 
-    def find_writes(self, request: str) -> list[TracedWrite] | None:
+    def find_writes(self, request_id: str) -> list[TracedWrite] | None:
         """Return all transactions that a request has written, or None if that is unknown or not yet final."""
-        trace = self._traces.get(request.encode())
-        return trace.written if trace is not None and trace.active_term < self._active_term else None
+        trace = self._traces.get(request_id.encode())
+        return trace.writes if trace is not None and trace.active_term < self._active_term else None
 
     # Called by the state machine
 
@@ -69,11 +69,11 @@ class RequestTraces:
             return
         for position, key in enumerate(keys):
             if key is not None and key.startswith(REQUEST_TAG_PREFIX):
-                request, _, count = key[len(REQUEST_TAG_PREFIX) :].rpartition(b"/")
-                trace = self._traces.get(request)
+                request_id, _, count = key[len(REQUEST_TAG_PREFIX) :].rpartition(b"/")
+                trace = self._traces.get(request_id)
                 if trace is not None:
                     tagged_keys = keys[position - int(count) : position]
-                    trace.written.append(
+                    trace.writes.append(
                         TracedWrite(
                             index, tuple(tagged_key.decode() for tagged_key in tagged_keys if tagged_key is not None)
                         )

@@ -50,7 +50,7 @@ def build_configuration_page() -> Iterator[str]:
     yield "## `listener`"
     addresses = " and ".join(f"`{address}` for `{kind}`" for kind, address in listener._DEFAULT_ADDRESSES.items())
     yield f"The default `address` is {addresses}."
-    yield format_settings(listener.ListenerConfig, availability.LISTENER_PREFIXES)
+    yield format_settings(listener.ListenerConfig, availability.IGNORED_LISTENER_PREFIXES)
     for name, kind in listener._NESTED_BLOCKS.items():
         yield f"### `{name}` in a listener"
         yield "Accepted without effect." if kind is listener.ListenerProfiling else format_settings(kind)
@@ -64,7 +64,7 @@ def build_configuration_page() -> Iterator[str]:
     yield "## `initialize`"
     yield INITIALIZE
     yield "## `telemetry`"
-    yield format_settings(telemetry.TelemetryConfig, availability.TELEMETRY_PREFIXES)
+    yield format_settings(telemetry.TelemetryConfig, availability.IGNORED_TELEMETRY_PREFIXES)
     yield "## `user_lockout`"
     yield "The label is `all`, `userpass`, `ldap` or `approle`. See [user lockout](auth/userpass.md#user-lockout)."
     yield format_parameters(_LOCKOUT_PARAMETERS)
@@ -78,7 +78,7 @@ def build_storage_sections() -> Iterator[str]:
     """Yield the paragraphs about the storage stanzas."""
     yield '## `storage "raft"`'
     variables = {setting: name for name, (setting, _) in environment._RAFT_SETTINGS_BY_VARIABLE.items()}
-    yield format_settings(storage.RaftConfig, availability.RAFT_PREFIXES, variables)
+    yield format_settings(storage.RaftConfig, availability.IGNORED_RAFT_PREFIXES, variables)
     yield "### `retry_join`"
     yield "See [adding nodes](../operations/nodes.md). `VAULT_RAFT_RETRY_JOIN` takes a JSON list of these blocks."
     yield format_settings(storage.RetryJoin)

@@ -15,7 +15,7 @@ UNSUPPORTED_PLUGIN: Final = 2059
 
 _ED25519: Final = b"client_ed25519"
 _PLUGINS: Final = (b"caching_sha2_password", b"sha256_password", b"mysql_native_password", _ED25519)
-_CLEARTEXT: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
+_CLEARTEXT_PLUGINS: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 
 
 class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
@@ -51,7 +51,7 @@ class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the drive
         if plugin_name == _ED25519:  # aiomysql lacks MariaDB's plugin, which PyMySQL has
             self.write_packet(ed25519_password(self._password.encode("latin-1"), auth_packet.read_all()))
             return await self._read_packet()
-        if plugin_name not in {*_PLUGINS, *_CLEARTEXT}:
+        if plugin_name not in {*_PLUGINS, *_CLEARTEXT_PLUGINS}:
             raise OperationalError(
                 UNSUPPORTED_PLUGIN,
                 f"the user needs the unsupported authentication plugin {plugin_name[:64].decode('latin-1')}; "
@@ -60,5 +60,5 @@ class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the drive
         return await super()._process_auth(plugin_name, auth_packet)
 
     def _reject_cleartext(self, plugin_name: bytes) -> None:
-        if plugin_name in _CLEARTEXT and not self._secure:
+        if plugin_name in _CLEARTEXT_PLUGINS and not self._secure:
             raise OperationalError(NO_TLS, "the server requests the password in plaintext: use TLS")

@@ -57,14 +57,14 @@ def merge_seekers(base: Seek, *overlays: Overlay) -> Seek:
 
     def seek(position: bytes) -> bytes | None:
         while True:
-            base_key = base(position)
+            next_key = base(position)
             for overlay in overlays:
                 key = overlay.seek(position)
-                if key is not None and (base_key is None or key < base_key):
-                    base_key = key
-            if base_key is None or not _is_deleted(base_key, overlays):
-                return base_key
-            position = base_key + b"\x00"
+                if key is not None and (next_key is None or key < next_key):
+                    next_key = key
+            if next_key is None or not _is_deleted(next_key, overlays):
+                return next_key
+            position = next_key + b"\x00"
 
     return seek
 

@@ -35,14 +35,14 @@ _TENANT_KEYS: Final = TENANT_PREFIX.encode()
 class _TransactionState:
     """The state that all views of one transaction share."""
 
-    __slots__ = ("bytes", "committed", "decoded", "has_tenant_keys", "is_open", "writes")
+    __slots__ = ("decoded", "has_tenant_keys", "is_open", "size_bytes", "write_future", "writes")
 
     def __init__(self) -> None:
         self.writes = Overlay()
         self.decoded: list[Decoded] = []
-        self.bytes = 0
+        self.size_bytes = 0
         self.is_open = self.has_tenant_keys = False
-        self.committed: WriteFuture | None = None
+        self.write_future: WriteFuture | None = None
 
 
 class Transaction:
@@ -63,7 +63,7 @@ class Transaction:
 
     def __enter__(self) -> Self:
         """Enter the block. Raises TransactionClosed if the transaction is already open or submitted."""
-        if self._state.is_open or self._state.committed is not None:
+        if self._state.is_open or self._state.write_future is not None:
             raise TransactionClosed("a transaction can be entered only once")
         self._state.is_open = True
         return self
@@ -79,7 +79,7 @@ class Transaction:
         if kind is not None:
             state.writes.clear()
         elif state.writes.values:
-            state.committed = self._barrier.submit(state.writes.values, state.decoded)
+            state.write_future = self._barrier.submit(state.writes.values, state.decoded)
 
     def _complete_tenant_write(self) -> None:
         """Let the barrier's hook add its records, or reject the whole transaction."""
@@ -105,7 +105,7 @@ class Transaction:
     @property
     def has_written(self) -> bool:
         """Return whether the block has exited and queued a write."""
-        return self._state.committed is not None
+        return self._state.write_future is not None
 
     def get(self, path: str) -> bytes | None:
         """Return the value at a path as this transaction sees it, or None."""
@@ -190,16 +190,16 @@ class Transaction:
         state = self._state
         if state.is_open:
             raise TransactionClosed("commit must be called after the with block")
-        if state.committed is None:
+        if state.write_future is None:
             return 0
-        return await state.committed
+        return await state.write_future
 
     def _write(self, path: str, value: bytes | None) -> None:
         self._require_open()
         key = encode_value_key(self._prefix + path)
         state = self._state
-        state.bytes += len(key) + (0 if value is None else len(value))
-        if state.bytes > TRANSACTION_BYTES_MAX:
+        state.size_bytes += len(key) + (0 if value is None else len(value))
+        if state.size_bytes > TRANSACTION_BYTES_MAX:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
         state.writes.set(key, value)
         if key.startswith(_TENANT_KEYS):

@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class DecodedRecord(NamedTuple, Generic[T]):
-    """A decoded value with the index of its last change.
+    """A decoded value with the index of its last change, `changed`.
 
     `store` counts replacements of the entire store, because a restored record may reuse another record's index.
     """
@@ -47,8 +47,8 @@ class StorageView:
         self.prefix = prefix
         self._barrier = barrier
         self._backend = barrier.backend
-        self._cached = barrier.checked.entries
-        self._absences = barrier.checked.absences
+        self._cached = barrier.record_cache.entries
+        self._absences = barrier.record_cache.absences
 
     def get(self, path: str) -> bytes | None:
         """Return the value at a path, or None. Raises FrameInvalid if the record cannot be decrypted."""
@@ -88,7 +88,7 @@ class StorageView:
                 return cached_value
         return self._decode_and_cache(full_path, decode)
 
-    def forget(self, path: str) -> None:
+    def evict(self, path: str) -> None:
         """Evict the cached value of a path that will not be read again."""
         self._cached.pop(self.prefix + path, None)
 
@@ -97,10 +97,10 @@ class StorageView:
         key = encode_key(full_path)
         record = self._backend.get(key)
         if record is None:
-            self._barrier.checked.record_absence(full_path, self._backend.epoch)
+            self._barrier.record_cache.record_absence(full_path, self._backend.epoch)
             return None
         value = decode(self._barrier.open(key, record))
-        self._barrier.checked.store(
+        self._barrier.record_cache.store(
             full_path, self._backend.epoch, read_record_index(record), decode, value, len(record)
         )
         return value
@@ -130,7 +130,12 @@ class StorageView:
         """
         return self._barrier.is_format_readable(number)
 
-    if not TYPE_CHECKING:  # so that mypy rejects the released name
+    if not TYPE_CHECKING:  # so that mypy rejects the released names
+
+        def forget(self, path: str) -> None:
+            """Call `evict`, with a deprecation warning."""
+            warnings.warn("StorageView.forget is deprecated: use evict", DeprecationWarning, stacklevel=2)
+            self.evict(path)
 
         def all_read(self, number: int) -> bool:
             """Call `is_format_readable`, with a deprecation warning."""

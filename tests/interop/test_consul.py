@@ -62,7 +62,7 @@ async def test_registration_works_over_a_unix_socket_with_a_token_file(consul, n
     assert (service["Address"], service["Port"], service["Meta"]) == ("", 443, {"version": PLACE.version})
     await registration.publish(ServiceState(is_initialized=True))
     wait_until(lambda: not list_passing(consul, name, "initialized"))
-    await registration.withdraw()
+    await registration.deregister()
     wait_until(lambda: not consul.call("GET", f"catalog/service/{name}")[1])
 
 
@@ -74,7 +74,7 @@ async def test_service_is_registered_again_after_it_is_deregistered_from_the_con
     with pytest.raises(PublishFailed, match="status 500"):
         await registration.publish(ACTIVE)
     await registration.publish(ACTIVE)
-    await registration.withdraw()
+    await registration.deregister()
 
 
 def test_real_and_fake_consul_have_the_same_session_and_lock_behavior(either_consul, name):

@@ -13,7 +13,7 @@ from support.servers.real_services import running_consul, wait_until
 
 from strongroom_node.engines.consul import credentials
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
-from strongroom_node.sdk.web import WebClient, WebFailed
+from strongroom_node.sdk.web import WebClient, WebRequestFailed
 
 pytestmark = pytest.mark.interop
 
@@ -95,7 +95,7 @@ async def test_an_interrupted_creation_leaves_no_token(node, consul, monkeypatch
     async def interrupt(*arguments, **options):
         if is_after:
             await send_request(*arguments, **options)
-        raise WebFailed("the server closed the connection")
+        raise WebRequestFailed("the server closed the connection")
 
     with monkeypatch.context() as patched:
         patched.setattr(WebClient, "send_request", interrupt)

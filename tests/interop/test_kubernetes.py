@@ -175,7 +175,9 @@ async def test_registration_labels_its_pod(cluster, namespace, tmp_path, labels)
     cluster.create(pods, "vault-0", {"labels": labels}, spec=spec)
     environ = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(cluster.port)}
     settings = {"namespace": namespace, "pod_name": "vault-0"}
-    registration = kubernetes.make(settings, ServiceEndpoint("vault-0", 8200, "1.21.0+strongroom.1"), environ, tmp_path)
+    registration = kubernetes.create_registration(
+        settings, ServiceEndpoint("vault-0", 8200, "1.21.0+strongroom.1"), environ, tmp_path
+    )
     active = ServiceState(is_active=True, is_sealed=False, is_initialized=True)
     with pytest.raises(PublishFailed, match="not allowed to patch this pod"):
         await registration.publish(active)
@@ -189,5 +191,5 @@ async def test_registration_labels_its_pod(cluster, namespace, tmp_path, labels)
         "vault-perf-standby": "false",
         "vault-version": "1.21.0-strongroom.1",
     }
-    await registration.withdraw()
+    await registration.deregister()
     assert not cluster.call("GET", f"{pods}?labelSelector=vault-active%3Dtrue")[1]["items"]

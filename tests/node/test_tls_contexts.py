@@ -40,7 +40,7 @@ def consul(**settings):
 
 
 def database(mode, pem=""):
-    return build_client_context(mode, TLSFiles(authority=pem))
+    return build_client_context(mode, TLSFiles(ca_certificates=pem))
 
 
 CASES = {

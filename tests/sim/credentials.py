@@ -271,7 +271,7 @@ class World:
         while index != self.store.applied_index:
             index = self.store.applied_index
             await self.yield_loop(12)
-            await self.store.group.drain()
+            await self.store.group_commit.drain()
 
     async def later(self, seconds, effect):
         """Wait in simulated time. The effect occurs even if the waiter is cancelled."""

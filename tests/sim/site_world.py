@@ -22,7 +22,7 @@ from strongroom_cluster import history
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.shipping.local_keys import is_shared_key
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse
+from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse
 from strongroom_node.sites import sender
 from strongroom_node.sites.state import Phase
 from strongroom_node.system.cluster import replication
@@ -99,20 +99,20 @@ class Site:
         shutil.rmtree(abandoned)
 
     async def serve(self, handle):
-        """Run `handle(node)` as the server would, even if the caller gives up. Raises WebFailed if the node dies."""
+        """Run `handle(node)` as the server would, even if the caller gives up. Raises WebRequestFailed if the node dies."""
         node = self.node
         if node is None:
-            raise WebFailed("connection refused")
+            raise WebRequestFailed("connection refused")
         task = asyncio.create_task(handle(node), context=contextvars.Context())
         self._requests[task] = None
         task.add_done_callback(self._end_request)
         await asyncio.wait([task])
         if node is not self.node:
-            raise WebFailed("connection reset")
+            raise WebRequestFailed("connection reset")
         return task.result()
 
     async def request(self, operation, path, token=None, **data):
-        """Return the response to a client's request, or raise one of REQUEST_ERRORS or WebFailed."""
+        """Return the response to a client's request, or raise one of REQUEST_ERRORS or WebRequestFailed."""
         return await self.serve(lambda node: node.request(operation, path, token=token or self.world.token, **data))
 
     def _end_request(self, task):
@@ -176,7 +176,7 @@ class SiteWorld:
         try:
             async with asyncio.timeout(seconds):
                 if source.node is None or source.node.core.replication.client._web is not client:
-                    raise WebFailed("the sender has crashed")
+                    raise WebRequestFailed("the sender has crashed")
                 await self._transmit()
                 try:
                     response = await target.serve(lambda node: node.core.replication.handle_link_message(body))
@@ -186,7 +186,7 @@ class SiteWorld:
                     data = json.dumps({"errors": [repr(error)]}).encode()
                 await self._transmit()
         except TimeoutError:
-            raise WebFailed("timed out") from None
+            raise WebRequestFailed("timed out") from None
         return WebResponse(status=status, headers={}, body=data)
 
     async def _transmit(self):
@@ -196,7 +196,7 @@ class SiteWorld:
         if self._is_cut or (self.is_hostile and rng.random() < self._loss_rate):
             self.counts["lost messages"] += 1
             await asyncio.sleep(rng.choice([0, 0, 0, 0.5, 3]))
-            raise WebFailed("connection reset")
+            raise WebRequestFailed("connection reset")
 
     # Faults and clients
 
@@ -356,7 +356,7 @@ class SiteWorld:
     async def _attempt(self, action):
         try:
             await action()
-        except (WebFailed, *REQUEST_ERRORS) as error:
+        except (WebRequestFailed, *REQUEST_ERRORS) as error:
             self.record_event("failed requests", f"{action.__name__}: {error!r}")
 
     async def _recover(self):
@@ -366,7 +366,7 @@ class SiteWorld:
         ):
             self._raise_violation()
             if time.monotonic() > deadline:
-                states = {site.name: (site.phase, site.node.core.replication.context.problem) for site in self.sites}
+                states = {site.name: (site.phase, site.node.core.replication.context.last_error) for site in self.sites}
                 raise Violation(f"the sites did not converge after the faults ended: {states}")
             await self._attempt(self._repair)
             await asyncio.sleep(0.5)

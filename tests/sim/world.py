@@ -228,7 +228,7 @@ class SimNode:
 
     def clear_recovered_entries(self, journal: RaftJournal) -> None:
         """Clear the record of lost entries once the log has them again, or a leader has replaced them."""
-        if not journal.acknowledged.is_missing:
+        if not journal.ack_watermark.has_missing_entries:
             self.disk.lost.clear()
 
     def guard(self, step: Callable[[], Any]) -> None:
@@ -685,7 +685,7 @@ class World:
         def step() -> None:
             assert node.core is not None
             try:
-                node.core.restoration.begin(stage, on_result, lambda _index: None, on_failure)
+                node.core.restore_coordinator.begin(stage, on_result, lambda _index: None, on_failure)
             except ProposalRejected:
                 node.disk.stages.pop(stage)
 
@@ -763,7 +763,7 @@ class World:
     def _has_intact_quorum(self) -> bool:
         """Return whether the latest configuration has a quorum of nodes whose logs have lost no entries."""
         cores = [node.core for node in self.nodes.values() if node.core is not None]
-        intact = [core for core in cores if not core.journal.acknowledged.is_missing]
+        intact = [core for core in cores if not core.journal.ack_watermark.has_missing_entries]
         voters = max(intact, key=lambda core: core.journal.end).configuration.members.voters
         return len({core.name for core in intact} & set(voters)) > len(voters) // 2
 
@@ -786,7 +786,7 @@ class World:
         leaders = [
             node.core for node in self.nodes.values() if node.core is not None and node.core.raft.is_established_leader
         ]
-        if len(leaders) != 1 or leaders[0].restoration.is_in_progress:
+        if len(leaders) != 1 or leaders[0].restore_coordinator.is_in_progress:
             return False
         leader = leaders[0]
         followers = [self.nodes[name].core for name in leader.configuration.members.addresses]
@@ -835,7 +835,7 @@ class World:
         for name in leader.configuration.members.addresses:
             core = self.nodes[name].core
             assert core is not None
-            if core.journal.acknowledged.is_missing:
+            if core.journal.ack_watermark.has_missing_entries:
                 raise Violation(f"{name} has all that {leader.name} has, and waits for more")
             core.request_read_index(lambda index, name=name: responded.add(name) if index is not None else None)
             core.send_read_requests()

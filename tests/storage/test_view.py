@@ -96,13 +96,13 @@ async def test_put_checked_updates_the_cache_without_decoding(vault: Any) -> Non
         tx.put_checked("new", b"2", decode, 2)
     await tx.commit()
     assert view.get_checked("k", decode) == 2
-    assert "m/new" not in vault.barrier.checked.entries  # objects that were never read must not evict others
+    assert "m/new" not in vault.barrier.record_cache.entries  # objects that were never read must not evict others
     vault.log.is_held = True
     with view.transaction() as tx:
         tx.put_checked("k", b"3", decode, 3)
     vault.barrier.seal()
     vault.log.release()
-    assert not vault.barrier.checked.entries
+    assert not vault.barrier.record_cache.entries
 
 
 async def test_later_of_two_writes_with_the_same_index_wins(vault: Any) -> None:
@@ -146,7 +146,7 @@ async def test_sealing_clears_the_object_cache(vault: Any) -> None:
     await put(view, "k", b"v")
     view.get_checked("k", bytes)
     vault.barrier.seal()
-    assert not vault.barrier.checked.entries
+    assert not vault.barrier.record_cache.entries
 
 
 @pytest.mark.integration
@@ -155,12 +155,12 @@ async def test_sealing_clears_the_object_cache(vault: Any) -> None:
 def test_get_checked_returns_the_same_value_as_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
     async def run() -> None:
         vault = await create_vault()
-        vault.barrier.checked._budget.bytes_max = 4096
+        vault.barrier.record_cache._budget.bytes_max = 4096
         view = vault.barrier.view("m/")
         for path, value in steps:
             await put(view, path, value)
             assert [view.get_checked(name, bytes) for name in "abcde"] == [view.get(name) for name in "abcde"]
-            assert len(vault.barrier.checked.entries) <= 3
+            assert len(vault.barrier.record_cache.entries) <= 3
 
     asyncio.run(run())
 
@@ -229,7 +229,7 @@ async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
     for _ in range(2):
         view.get_checked("some", decoded.append)
     assert len(decoded) == 1
-    view.forget("some")
+    view.evict("some")
     view.get_checked("some", decoded.append)
     assert len(decoded) == 2
 
@@ -271,3 +271,15 @@ def test_deprecated_name_of_the_format_check_works_with_a_warning(vault):
     vault.barrier.cluster_supports_format = lambda number: number <= 2
     with pytest.warns(DeprecationWarning, match="use is_format_readable$"):
         assert [vault.barrier.root_view.all_read(number) for number in (2, 3)] == [True, False]
+
+
+async def test_deprecated_name_of_evict_works_with_a_warning(vault):
+    view = vault.barrier.root_view
+    with view.transaction() as tx:
+        tx.put("k", b"value")
+    await tx.commit()
+    view.get_checked("k", bytes)
+    assert "k" in vault.barrier.record_cache.entries
+    with pytest.warns(DeprecationWarning, match="use evict$"):
+        view.forget(path="k")
+    assert "k" not in vault.barrier.record_cache.entries

@@ -64,7 +64,7 @@ def is_denied_by_policy(error: RequestRejected) -> bool:
 class Credential:
     """A credential that is either a value or the contents of a file.
 
-    `remove_option` names the setting that requests to remove the file after reading it. The last value is then kept for
+    `remove_option` names the setting that has the file removed after it is read. The last value is then kept for
     later logins, until a new file appears.
     """
 

@@ -20,21 +20,21 @@ _UNITS = {
     "h": HOUR,
     "d": DAY,
 }
-_PART = re.compile(r"(?=\.?[0-9])0*+([0-9]{0,19})(?:\.([0-9]{0,64}))?(ns|us|µs|ms|s|m|h|d)")
-_BARE = re.compile(r"[-+]?[0-9]{1,18}")
+_NUMBER_WITH_UNIT = re.compile(r"(?=\.?[0-9])0*+([0-9]{0,19})(?:\.([0-9]{0,64}))?(ns|us|µs|ms|s|m|h|d)")
+_BARE_SECONDS = re.compile(r"[-+]?[0-9]{1,18}")
 
 
 def parse_duration(text: str) -> int:
     """Parse "1h30m", "5d" or a bare number of seconds into nanoseconds. Raises ValueError."""
     stripped = text.strip()
-    if _BARE.fullmatch(stripped):
+    if _BARE_SECONDS.fullmatch(stripped):
         return int(stripped) * SECOND
     sign, body = 1, stripped
     if body[:1] in {"-", "+"}:
         sign, body = (-1 if body[0] == "-" else 1), body[1:]
     total, position = 0, 0
     while position < len(body):
-        part = _PART.match(body, position)
+        part = _NUMBER_WITH_UNIT.match(body, position)
         if part is None:
             break
         integer_part, fraction, unit = part.group(1), part.group(2) or "", _UNITS[part.group(3)]

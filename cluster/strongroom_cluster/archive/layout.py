@@ -63,7 +63,7 @@ class ArchiveContents:
 
     meta: Mapping[str, Any] = field(repr=False)
     sums: bytes
-    sealed: bytes = field(repr=False)
+    sealed_sums: bytes = field(repr=False)
 
     @property
     def format(self) -> int:
@@ -171,12 +171,14 @@ class SumsSealer:
         return "<SumsSealer>"
 
 
-def is_authenticated_by(root_key: bytes, sums: bytes, sealed: bytes) -> bool:
+def is_authenticated_by(root_key: bytes, sums: bytes, sealed_sums: bytes) -> bool:
     """Return whether the checksums were authenticated with this root key."""
-    salt = sealed[1 : 1 + _SALT_BYTES]
-    if sealed[:1] != _SEAL_VERSION or len(sealed) != 1 + _SALT_BYTES + _MAC_BYTES:
+    salt = sealed_sums[1 : 1 + _SALT_BYTES]
+    if sealed_sums[:1] != _SEAL_VERSION or len(sealed_sums) != 1 + _SALT_BYTES + _MAC_BYTES:
         return False
-    return hmac.compare_digest(hmac.digest(_derive_mac_key(root_key, salt), sums, "sha256"), sealed[1 + _SALT_BYTES :])
+    return hmac.compare_digest(
+        hmac.digest(_derive_mac_key(root_key, salt), sums, "sha256"), sealed_sums[1 + _SALT_BYTES :]
+    )
 
 
 def _derive_mac_key(root_key: bytes, salt: bytes) -> bytes:

@@ -98,7 +98,7 @@ def unpack_archive(
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if keyring is None and not is_forced:
         raise ArchiveKeysMismatch("the snapshot was created with different keys")
-    if not is_forced and not layout.is_authenticated_by(context.root_key, contents.sums, contents.sealed):
+    if not is_forced and not layout.is_authenticated_by(context.root_key, contents.sums, contents.sealed_sums):
         raise ArchiveInvalid(
             "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
         )

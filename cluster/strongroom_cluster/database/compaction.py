@@ -102,8 +102,10 @@ class LogCompactor:
         await self._snapshots.commit(session, snapshot)
         self._snapshot_applied_bytes = applied_bytes
         keep_bytes = self.get_keep_bytes()
-        entries = position.index if keep_bytes else self._trailing_entries
-        await self._snapshots.delete_obsolete(session, position.index, entries, max(keep_bytes, self._log_bytes_min))
+        keep_entries = position.index if keep_bytes else self._trailing_entries
+        await self._snapshots.delete_obsolete(
+            session, position.index, keep_entries, max(keep_bytes, self._log_bytes_min)
+        )
 
     async def _wait_unless_stopping(self, seconds: float) -> None:
         if not self._is_stopping:

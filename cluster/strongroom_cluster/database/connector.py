@@ -42,7 +42,8 @@ class DatabaseConnector:
     ) -> None:
         self.format = OLDEST_FORMAT
         """The latest format that all nodes can read, as last seen. It never decreases."""
-        self.history = ""
+        self.history_id = ""
+        """The random ID that the log got when its tables were created, which distinguishes it from any other log."""
         self.unmuted = asyncio.Event()
         """Cleared during a drill that silences this node. The leader and the follower wait for it before each query."""
         self.unmuted.set()
@@ -166,7 +167,7 @@ class DatabaseConnector:
         self.record_format(extent.format)
         if reason := describe_divergence(copy_position, extent, str(self._directory)):
             raise LocalCopyDiverged(reason)
-        self.history = extent.history
+        self.history_id = extent.history_id
         self.is_position_verified = not copy_position.index or extent.term is not None
         for risk in session.risks:
             if risk not in self._logged_risks:

@@ -54,18 +54,18 @@ def is_leadership_free(leader_row: LeaderRow, missing_seconds: float) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class CopyPosition:
-    """The position of a local copy: the index and term of its last entry, and the ID of its history."""
+    """The position of a local copy: the index and term of its last entry, and the history ID of its log."""
 
     index: int
     term: int
-    history: str  # empty for a copy that was never connected
+    history_id: str  # empty for a copy that was never connected
 
 
 @dataclass(frozen=True, slots=True)
 class LogExtent:
     """The extent of the database's log: its history ID, its last index, and its term for the copy's last entry."""
 
-    history: str
+    history_id: str
     last_index: int
     term: int | None  # None if that entry is no longer in the log
     format: int = OLDEST_FORMAT
@@ -76,7 +76,7 @@ def describe_divergence(position: CopyPosition, extent: LogExtent, directory: st
 
     A diverged copy must not serve requests.
     """
-    if position.history and position.history != extent.history:
+    if position.history_id and position.history_id != extent.history_id:
         reason = "this node's local copy was created from a different database"
     elif position.index > extent.last_index:
         reason = (

@@ -97,7 +97,7 @@ class DatabaseFollower:
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
             self._is_log_continuous = self._database.is_position_verified
-            self._copy.record_history(self._database.history)
+            self._copy.record_history_id(self._database.history_id)
         return self._session
 
     def close(self) -> None:

@@ -50,13 +50,13 @@ class LocalCopy:
     @property
     def position(self) -> CopyPosition:
         """Return the position of the last applied entry."""
-        history = self.backend.get(HISTORY_KEY) or b""
-        return CopyPosition(self.machine.applied_index, self.machine.applied_term, history.decode())
+        history_id = self.backend.get(HISTORY_KEY) or b""
+        return CopyPosition(self.machine.applied_index, self.machine.applied_term, history_id.decode())
 
-    def record_history(self, history: str) -> None:
+    def record_history_id(self, history_id: str) -> None:
         """Record the history ID of the database, unless the copy already has one."""
         if self.backend.get(HISTORY_KEY) is None:
-            self.backend.apply([(HISTORY_KEY, history.encode())])
+            self.backend.apply([(HISTORY_KEY, history_id.encode())])
 
     def apply(self, index: int, term: int, entry: bytes) -> None:
         """Apply the next entry. Raises CommandInvalid or StoreFull without changing the store."""

@@ -51,7 +51,7 @@ class DatabaseLog(NotifyingLog):
     """
 
     is_full = False  # detected only by attempting a write
-    lacks_acknowledged = False
+    lacks_acknowledged_entries = False
     has_stalled_peer = False  # a read index never waits for another node
 
     def __init__(

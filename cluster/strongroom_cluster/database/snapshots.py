@@ -43,11 +43,11 @@ class DatabaseSnapshots:
 
         The parts are protected from `delete_obsolete` until `end_upload`.
         """
-        chunks = _split_into_parts(stream_snapshot(records, index, term))
+        parts = _split_into_parts(stream_snapshot(records, index, term))
         snapshot = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, index, term, 0)
         self._active_uploads.add(snapshot.id)
         try:
-            while (part := await self._run(next, chunks, None)) is not None:
+            while (part := await self._run_in_executor(next, parts, None)) is not None:
                 await session.put_part(snapshot.id, snapshot.parts, part)
                 snapshot = snapshot._replace(parts=snapshot.parts + 1)
         except BaseException:
@@ -71,13 +71,13 @@ class DatabaseSnapshots:
             self.end_upload(snapshot)
         _log.info("snapshot written to the database", index=snapshot.log_index, bytes_max=snapshot.parts * PART_BYTES)
 
-    async def delete_obsolete(self, session: DatabaseSession, index: int, entries: int, size: int) -> None:
+    async def delete_obsolete(self, session: DatabaseSession, index: int, keep_entries: int, keep_bytes: int) -> None:
         """Delete the entries that the snapshot at index `index` covers, and all obsolete snapshots and parts.
 
-        The latest entries are retained, up to `entries` in number and `size` in bytes.
+        The latest entries are retained, up to `keep_entries` in number and `keep_bytes` in bytes.
         """
         term = self._get_term()
-        last = min(index, max(index - entries, await session.find_compactable_index(size)))
+        last = min(index, max(index - keep_entries, await session.find_compactable_index(keep_bytes)))
         while await session.delete_entries(term, last):
             pass
         await session.delete_old_snapshots(term)
@@ -106,23 +106,23 @@ class DatabaseSnapshots:
 
     async def _fetch(self, session: DatabaseSession, snapshot: StoredSnapshot, directory: Path) -> bool:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
-        temporary_store, parser = await self._run(_create_temporary_store, directory), SnapshotParser()
+        temporary_store, parser = await self._run_in_executor(_create_temporary_store, directory), SnapshotParser()
         try:
             for part in range(snapshot.parts):
                 data = await session.get_part(snapshot.id, part)
                 if data is None:
                     return False
-                await self._run(_append_records, parser, temporary_store, data)
+                await self._run_in_executor(_append_records, parser, temporary_store, data)
             if not parser.is_complete:
                 raise SnapshotInvalid(f"the snapshot at index {snapshot.log_index} in the database is truncated")
             applied = _APPLIED_POSITION.pack(snapshot.log_index, snapshot.term)
-            temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history.encode())])
-            await self._run(temporary_store.sync)
+            temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history_id.encode())])
+            await self._run_in_executor(temporary_store.sync)
         finally:
             temporary_store.close()
         return True
 
-    async def _run(self, function: Callable[..., T], *arguments: object) -> T:
+    async def _run_in_executor(self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, function, *arguments)
 
     def close(self) -> None:

@@ -72,8 +72,8 @@ class DatabaseStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
-        self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= database.format)
+        self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
+        self.barrier = Barrier(files.backend, self.group_commit, clock, lambda number: number <= database.format)
         self.peer_connections = PeerConnections(
             settings.host, settings.port, None, handle_forwarded, lambda _node: True, log
         )
@@ -86,9 +86,9 @@ class DatabaseStore:
         self._database = database
         self._snapshots = snapshots
         (self.directory / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
-        self.restoration = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, snapshots, log)
+        self.restorer = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, snapshots, log)
         self._is_closed = False
-        copy.on_replaced.append(self.group.reject_stale_writes)
+        copy.on_replaced.append(self.group_commit.reject_stale_writes)
         log.watch_leader(self._connect_to_leader)
 
     def _connect_to_leader(self, leader: str | None) -> None:
@@ -163,7 +163,7 @@ class DatabaseStore:
         """Step down, let running requests finish, and disconnect from the other nodes. Idempotent."""
         await self.log.stop_campaigning()
         await self.peer_connections.close()
-        await self.group.drain()
+        await self.group_commit.drain()
 
     async def close(self) -> None:
         """Step down, disconnect, wipe all keys and release the files. Idempotent."""

@@ -66,9 +66,9 @@ class ForwardLink(asyncio.Protocol):
         """Return whether frames can be sent."""
         return self._transport is not None and not self._transport.is_closing() and not self._is_closed
 
-    def is_trusted(self, trusted: bytes) -> bool:
+    def is_trusted(self, trusted_cas: bytes) -> bool:
         """Return whether the peer's certificate was issued by one of these CAs (PEM)."""
-        return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted)
+        return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted_cas)
 
     def send(self, data: bytes) -> None:
         """Send an encoded frame. The frame is silently dropped if the connection is closed."""

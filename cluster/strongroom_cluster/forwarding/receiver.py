@@ -68,7 +68,7 @@ class ForwardReceiver:
     def renew(self, credentials: NodeCredentials) -> None:
         """Drain and close the connections of peers whose CA is no longer trusted. They may reconnect."""
         for link in self._links:
-            if not link.is_trusted(credentials.trusted):
+            if not link.is_trusted(credentials.trusted_cas):
                 link.announce_shutdown()
                 asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.abort)
 

@@ -55,7 +55,7 @@ class ForwardSender:
         """Use a new certificate and CAs for new connections, and retire links that are no longer trusted."""
         self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in list(self._open_links):
-            if not link.is_trusted(credentials.trusted):
+            if not link.is_trusted(credentials.trusted_cas):
                 link.retire()
 
     @property
@@ -195,9 +195,9 @@ class ForwardSender:
 class LocalProcessSender(ForwardSender):
     """Sends to another process of this node, over one end of a socket pair."""
 
-    def __init__(self, connected: socket.socket, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS) -> None:
+    def __init__(self, connected_socket: socket.socket, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS) -> None:
         super().__init__(None, connect_seconds_max)
-        self._connected_socket = connected
+        self._connected_socket = connected_socket
 
     async def _connect(self, link: "_SenderLink", _target: tuple[str, str]) -> None:
         await asyncio.get_running_loop().create_unix_connection(lambda: link, sock=self._connected_socket)

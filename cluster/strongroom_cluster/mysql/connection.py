@@ -28,7 +28,8 @@ PROFILE_SECONDS_MAX: Final = 5.0
 """How long the server's variables are cached. An operator may enable semisynchronous replication at any time."""
 
 # The settings that our guarantees and statements depend on, overriding the server's defaults. The lock timeouts exceed
-# ours, and only end statements whose connection we have closed. The comments are for MariaDB and for MySQL.
+# the client's timeouts, so they only abort statements whose connection is already closed. Only MariaDB executes the
+# first SQL comment, and only MySQL the second.
 _SETTINGS: Final = (
     "SET NAMES utf8mb4, SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0,"
     " autocommit = 1, completion_type = 'NO_CHAIN',"
@@ -39,9 +40,9 @@ _ISOLATION: Final = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
 _SHOW_VARIABLES: Final = f"SHOW VARIABLES WHERE Variable_name IN ({', '.join(map(quote_text, VARIABLES))})"
 _QUIT: Final = b"\x01\x00\x00\x00\x01"  # COM_QUIT; without it, the server logs an aborted connection
 
-_LOGIN_REJECTED: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS, UNSUPPORTED_PLUGIN})
-_DISK_FULL: Final = frozenset({1021, 1114})
-_READ_ONLY: Final = frozenset({1290, 1792, 1836})  # another server is now the primary
+_LOGIN_ERRORS: Final = frozenset({1044, 1045, 1130, 1698, 1862, 3118, 3159, 4151, NO_TLS, UNSUPPORTED_PLUGIN})
+_DISK_FULL_ERRORS: Final = frozenset({1021, 1114})
+_READ_ONLY_ERRORS: Final = frozenset({1290, 1792, 1836})  # another server is now the primary
 _UNKNOWN_OUTCOME_ERRORS: Final = frozenset(
     {1026, 1053, 1105, 1152, 1180, 1181, 1184, 1317, 1598, 1927, 1969, 3100, 3169, 4031, *range(1156, 1162)}
 )
@@ -56,7 +57,7 @@ class StatementFailed(DatabaseRejected):
     """The server rolled a statement back with the error number `code`."""
 
     def __init__(self, code: int, reason: str) -> None:
-        super().__init__(reason, is_full=code in _DISK_FULL)
+        super().__init__(reason, is_full=code in _DISK_FULL_ERRORS)
         self.code = code
 
 
@@ -93,7 +94,7 @@ class MySQLConnection:
         self.server = server
         self._driver = driver
         self._is_idle = True
-        self._assessed_at = 0.0
+        self._profile_read_at = 0.0
 
     @property
     def is_open(self) -> bool:
@@ -118,7 +119,7 @@ class MySQLConnection:
             return int(await self._driver.query(statement))
         except Error as error:
             code, reason = _describe_error(error)
-            if self.is_open and _proves_rollback(code) and code not in _READ_ONLY:
+            if self.is_open and _proves_rollback(code) and code not in _READ_ONLY_ERRORS:
                 raise StatementFailed(code, reason) from error
             self.terminate()
             raise DatabaseUnreachable(f"{self.server}: {reason}") from error
@@ -134,11 +135,11 @@ class MySQLConnection:
 
     async def refresh_profile(self) -> None:
         """Read the server's variables unless they are cached. Raises DatabaseUnreachable or DatabaseRejected."""
-        if self._assessed_at and time.monotonic() < self._assessed_at + PROFILE_SECONDS_MAX:
+        if self._profile_read_at and time.monotonic() < self._profile_read_at + PROFILE_SECONDS_MAX:
             return
         self.profile = assess_server({name: value or "" for name, value in await self.query(_SHOW_VARIABLES)})
         self.require_writable(int(self.profile.is_read_only))
-        self._assessed_at = time.monotonic()
+        self._profile_read_at = time.monotonic()
 
     def require_writable(self, read_only: object) -> None:
         """Close the connection if the value of `read_only` is on. Raises DatabaseUnreachable.
@@ -194,7 +195,7 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
         raise DatabaseUnreachable(f"{server} did not respond within {CONNECT_TIMEOUT_SECONDS:.0f} s") from error
     except Error as error:
         code, reason = _describe_error(error)
-        raise (DatabaseRejected if code in _LOGIN_REJECTED else DatabaseUnreachable)(f"{server}: {reason}") from error
+        raise (DatabaseRejected if code in _LOGIN_ERRORS else DatabaseUnreachable)(f"{server}: {reason}") from error
     except _CONNECTION_ERRORS as error:
         raise DatabaseUnreachable(f"{server} closed the connection, or is not a MySQL server") from error
     return MySQLConnection(driver, server)

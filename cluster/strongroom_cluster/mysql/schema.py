@@ -63,8 +63,8 @@ class Tables:
     def _qualify(self, suffix: str) -> str:
         return f"{quote_identifier(self._database)}.{quote_identifier(f'{self._prefix}_{suffix}')}"
 
-    def build_create_statements(self, history: str) -> list[str]:
-        """Build the statements that create whatever is missing. `history` is a random ID for a new log.
+    def build_create_statements(self, history_id: str) -> list[str]:
+        """Build the statements that create whatever is missing. `history_id` is a random ID for a new log.
 
         DDL is not transactional, so the leader row comes last and shows that the schema is complete. It is not created
         for a log that has lost it, because terms would start again.
@@ -74,7 +74,7 @@ class Tables:
             f"CREATE DATABASE IF NOT EXISTS {quote_identifier(self._database)}",
             *(f"CREATE TABLE IF NOT EXISTS {self._qualify(name)} ({sql}) {options}" for name, sql in _COLUMNS.items()),
             (
-                f"INSERT IGNORE INTO {self.leader} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history)},"
+                f"INSERT IGNORE INTO {self.leader} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history_id)},"
                 f" {LATEST_FORMAT} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {self.log})"
                 f" AND NOT EXISTS (SELECT 1 FROM {self.states})"
             ),
@@ -88,13 +88,13 @@ class Tables:
             f" WHERE table_schema = {quote_text(self._database)} AND table_name IN ({names}) AND engine <> 'InnoDB'"
         )
 
-    def derive_lock_names(self, history: str) -> "LockNames":
+    def derive_lock_names(self, history_id: str) -> "LockNames":
         """Derive the cluster's lock names.
 
         Named locks are global to the server. The history ID hides them from its other users, and the names of the
         tables distinguish a copy of the database.
         """
-        return LockNames(_hash_name(repr((history, self._database, self._prefix)))[:24])
+        return LockNames(_hash_name(repr((history_id, self._database, self._prefix)))[:24])
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,7 +56,7 @@ class MySQLSession:
         self._node_lock = node_lock
         self._node_id = node_id
         self._renewed_at = 0.0
-        self._last_index = (
+        self._last_index_sql = (
             f"GREATEST(COALESCE((SELECT MAX(log_index) FROM {tables.log}), 0),"
             f" COALESCE((SELECT MAX(log_index) FROM {tables.states}), 0))"
         )
@@ -104,14 +104,16 @@ class MySQLSession:
     async def register(self, index: int, node_format: int) -> LogExtent:
         """Read the log's extent, derive the lock names, and verify that the session can commit."""
         tables = self._tables
-        history, last_index, term, cluster_format = await self._read_from_leader_row(
-            f"history, {self._last_index}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
+        history_id, last_index, term, cluster_format = await self._read_from_leader_row(
+            f"history, {self._last_index_sql}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
             f" (SELECT MAX(term) FROM {tables.states} WHERE log_index = {index})), format"
         )
-        self._registration = NodeRegistration(quote_node(self._node_id), node_format, tables.derive_lock_names(history))
+        self._registration = NodeRegistration(
+            quote_node(self._node_id), node_format, tables.derive_lock_names(history_id)
+        )
         if self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
-        return LogExtent(history, last_index, term, cluster_format)
+        return LogExtent(history_id, last_index, term, cluster_format)
 
     async def claim_node_id(self) -> str | None:
         """Take the node's lock, or return the host of the process that has it."""
@@ -139,18 +141,18 @@ class MySQLSession:
             holder,
             address,
             lease_age,
-            owner,
+            lock_owner,
             last_index,
             cluster_format,
             read_only,
         ) = await self._read_from_leader_row(
             f"term, holder, address, {_LEASE_AGE}, IS_USED_LOCK({self._registration.locks.build_term_name('term')}),"
-            f" {self._last_index}, format, CONCAT(@@global.read_only)"  # MariaDB's JSON would have a bare OFF
+            f" {self._last_index_sql}, format, CONCAT(@@global.read_only)"  # MariaDB's JSON would have a bare OFF
         )
         self._connection.require_writable(read_only)
         if verify_primary and self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
-        is_connected = bool(holder) and owner is not None
+        is_connected = bool(holder) and lock_owner is not None
         return LeaderRow(
             term, holder, address, lease_age / _MICROSECONDS_PER_SECOND, is_connected, last_index, cluster_format
         )
@@ -325,8 +327,8 @@ class MySQLSession:
             f" ORDER BY id, part LIMIT {_DELETE_PARTS_MAX}"
         )
 
-    async def _delete(self, rows: str) -> bool:
-        return bool(await self._execute(f"DELETE FROM {rows}", seconds=_MAINTENANCE_TIMEOUT_SECONDS))
+    async def _delete(self, from_clause: str) -> bool:
+        return bool(await self._execute(f"DELETE FROM {from_clause}", seconds=_MAINTENANCE_TIMEOUT_SECONDS))
 
 
 def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]) -> bytes:

@@ -165,7 +165,7 @@ class JoinChallenger:
 
     def __init__(self, join_key: SecretBytes) -> None:
         self._join_key = SecretBytes(join_key.reveal())
-        self._salts: list[_Salt] = []
+        self._salts: list[_SaltedKey] = []
         self._solved_challenges: dict[bytes, float] = {}
 
     def wipe(self) -> None:
@@ -176,10 +176,10 @@ class JoinChallenger:
     def issue_challenge(self, node_id: str, now: float) -> bytes:
         """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRejected."""
         validate_node_id(node_id)
-        if not self._salts or self._salts[0].aead.sealed >= CHALLENGES_PER_SALT_MAX:
+        if not self._salts or self._salts[0].aead.encryptions >= CHALLENGES_PER_SALT_MAX:
             new_salt = random_bytes(_SALT_BYTES)
             self._salts = [
-                _Salt(new_salt, AEAD(_derive_subkey(self._join_key, new_salt, _CHALLENGE_LABEL))),
+                _SaltedKey(new_salt, AEAD(_derive_subkey(self._join_key, new_salt, _CHALLENGE_LABEL))),
                 *self._salts[:1],
             ]
         current = self._salts[0]
@@ -212,7 +212,7 @@ class JoinChallenger:
     ) -> bytes:
         """Encrypt the credentials and the membership for the candidate that solved `challenge`."""
         packed = codec.pack(
-            [credentials.certificate, credentials.key.reveal(), credentials.trusted, encode_members(members)]
+            [credentials.certificate, credentials.key.reveal(), credentials.trusted_cas, encode_members(members)]
         )
         salt = random_bytes(_SALT_BYTES)
         return salt + AEAD(_derive_subkey(self._join_key, salt, _GRANT_LABEL)).seal(
@@ -230,7 +230,7 @@ class JoinChallenger:
 
 
 @dataclass(frozen=True, slots=True)
-class _Salt:
+class _SaltedKey:
     salt: bytes
     aead: AEAD = field(repr=False)
 
@@ -260,8 +260,8 @@ def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate
     cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT_LABEL))
     try:
         match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
-            case [bytes(certificate), bytes(key), bytes(trusted), bytes(members), *_]:
-                return JoinGrant(NodeCredentials(certificate, SecretBytes(key), trusted), decode_members(members))
+            case [bytes(certificate), bytes(key), bytes(trusted_cas), bytes(members), *_]:
+                return JoinGrant(NodeCredentials(certificate, SecretBytes(key), trusted_cas), decode_members(members))
             case _:
                 raise JoinFailed("the active node's grant is malformed")
     except (FrameInvalid, CodecInvalid):

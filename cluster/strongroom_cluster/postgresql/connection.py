@@ -38,6 +38,7 @@ _DESCRIBE_SERVER: Final = (
 )
 _PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
 _SELECT_BACKEND_PID: Final = "SELECT pg_catalog.pg_backend_pid()"
+# The order in which the two connections of `require_session_mode` send their queries.
 _PROBE_ORDER: Final = (0, 0, 1, 1, 0, 1, 0)
 _APPLY_SETTINGS: Final = (
     "SELECT set_config(s.name, v.value, false) FROM pg_settings AS s"

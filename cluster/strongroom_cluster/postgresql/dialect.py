@@ -18,8 +18,8 @@ class PostgresqlDialect:
         """Use `table` as the prefix of the table names. Raises TablePrefixInvalid."""
         self.server_count = len(address.servers)
         self._address = address
-        process = int.from_bytes(random_bytes(4), "big") >> 1
-        self._context = SessionContext(table, may_create, process, build_statements(table))
+        process_id = int.from_bytes(random_bytes(4), "big") >> 1
+        self._context = SessionContext(table, may_create, process_id, build_statements(table))
         self._probed: set[int] = set()  # servers that are known to be in session mode
 
     async def connect(self, server: int, node_id: str) -> DatabaseSession:

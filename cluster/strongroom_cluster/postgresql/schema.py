@@ -51,7 +51,7 @@ class Statements:
 
     create: str
     find_schema: str
-    prepare: str
+    register: str
     find_duplicates: str
     verify_primary: str
     read_leader: str
@@ -64,8 +64,8 @@ class Statements:
     renew: str
     release: str
     raise_term: str
-    find: str
-    size: str
+    find_entry: str
+    measure_log: str
     find_latest_snapshot: str
     put_part: str
     get_part: str
@@ -119,7 +119,7 @@ _TEMPLATES: Final = Statements(
         "SELECT schemaname::text FROM pg_tables WHERE tablename = {name} AND schemaname = ANY ($1::text[])"
         " ORDER BY array_position($1::text[], schemaname::text) LIMIT 1"
     ),
-    prepare=(
+    register=(
         "SELECT l.history::text, l.format, "
         + _LAST_INDEX
         + " AS last_index, coalesce((SELECT term FROM {log} WHERE index = $1),"
@@ -161,11 +161,11 @@ _TEMPLATES: Final = Statements(
     renew="UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING term",
     release="UPDATE {lead} SET holder = '', address = '', backend = 0 WHERE term = $1 RETURNING term",
     raise_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
-    find=(
+    find_entry=(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered"
     ),
-    size="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
+    measure_log="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
     find_latest_snapshot="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
     put_part="INSERT INTO {state} VALUES ($1, $2, $3)",
     get_part="SELECT data FROM {state} WHERE id = $1 AND part = $2",

@@ -25,7 +25,7 @@ class SessionContext:
 
     table: str
     may_create: bool
-    process: int  # a random ID of this process
+    process_id: int  # a random ID of this process
     statements: Statements  # usable once `create_tables` has found the schema
     has_standbys: bool = False
     has_logged_verify_failure: bool = False
@@ -61,21 +61,21 @@ class PostgresqlSession:
 
     async def create_tables(self) -> None:
         """Find the tables on the role's search path, or create them in its first schema."""
-        find, schemas, context = self._sql.find_schema, self._connection.schemas, self._context
-        if not (rows := await self._query(find, schemas)):
+        find_schema, schemas, context = self._sql.find_schema, self._connection.schemas, self._context
+        if not (rows := await self._query(find_schema, schemas)):
             if not context.may_create:
                 raise DatabaseRejected("the tables do not exist, and skip_create_table prevents creating them")
             if not schemas:
                 raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
             script = build_statements(context.table, schemas[0]).create
-            await self._connection.create_if_missing(_CREATE_LOCK_KEY, script, find, schemas)
+            await self._connection.create_if_missing(_CREATE_LOCK_KEY, script, find_schema, schemas)
             _log.info("tables created", server=self._connection.server)
-            rows = await self._query(find, schemas)
+            rows = await self._query(find_schema, schemas)
         self._sql = context.statements = build_statements(context.table, rows[0][0])
 
     async def register(self, index: int, node_format: int) -> LogExtent:
         """Take the advisory locks that name this node and its format, and verify that the session can commit."""
-        rows = await self._query(self._sql.prepare, index, self._node_id, self._context.process, node_format)
+        rows = await self._query(self._sql.register, index, self._node_id, self._context.process_id, node_format)
         if not rows:
             raise DatabaseRejected(
                 f"the row of {self._context.table}_lead is missing: restore all tables from one backup"
@@ -87,7 +87,7 @@ class PostgresqlSession:
 
     async def claim_node_id(self) -> str | None:
         """Look for the advisory lock of another process with this node's ID."""
-        duplicates = await self._query(self._sql.find_duplicates, self._context.process, self._node_id)
+        duplicates = await self._query(self._sql.find_duplicates, self._context.process_id, self._node_id)
         return (duplicates[0]["host"] or "") if duplicates else None
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
@@ -152,11 +152,11 @@ class PostgresqlSession:
 
     async def find_entry(self, index: int) -> EntryStatus:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
-        return EntryStatus(*(await self._query(self._sql.find, index))[0])
+        return EntryStatus(*(await self._query(self._sql.find_entry, index))[0])
 
     async def measure_log(self, after: int) -> int:
         """Return the total size of the entries above an index."""
-        return int((await self._query(self._sql.size, after))[0][0])
+        return int((await self._query(self._sql.measure_log, after))[0][0])
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""

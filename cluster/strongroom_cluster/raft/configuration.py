@@ -127,7 +127,7 @@ class ClusterConfiguration:
         """Return whether the current configuration comes from `peers.json` and is not in the log yet."""
         return self.quorum_recovery is not None and self.members is self.quorum_recovery.members
 
-    def find_recovery_members(self) -> Members | None:
+    def find_members_to_propose(self) -> Members | None:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
         if self.members.format >= LATEST_FORMAT and self.quorum_recovery is None:
             return None

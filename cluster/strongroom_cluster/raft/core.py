@@ -29,7 +29,7 @@ from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.replication.read_index import ReadIndexProtocol
 from strongroom_cluster.raft.replication.read_queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.restore.catchup import SnapshotCatchup
-from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
+from strongroom_cluster.raft.restore.coordinator import ProposalCallback, RestoreCoordinator
 from strongroom_cluster.raft.stalls import StallTolerance
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS
@@ -57,16 +57,21 @@ class RaftCore:
         self.elections = Elections(context, raft, configuration, self.transfer, deferred_ack)
         self.stalls = StallTolerance(context, raft, self.elections)
         self.catchup = SnapshotCatchup(context, raft, configuration, self)
-        self.restoration = RestoreCoordinator(context, raft, configuration, self)
+        self.restore_coordinator = RestoreCoordinator(context, raft, configuration, self)
         self.followers = LeaderReplication(
-            context, raft, configuration, disks=self.disks, catchup=self.catchup, restoration=self.restoration
+            context,
+            raft,
+            configuration,
+            disks=self.disks,
+            catchup=self.catchup,
+            restore_coordinator=self.restore_coordinator,
         )
         self.follower = FollowerReplication(
             context,
             raft,
             configuration,
             elections=self.elections,
-            restoration=self.restoration,
+            restore_coordinator=self.restore_coordinator,
             reads=follower_reads,
             deferred_ack=deferred_ack,
         )
@@ -81,9 +86,10 @@ class RaftCore:
         )
         self.entries = EntryPipeline(
             context, raft, configuration,
-            disks=self.disks, restoration=self.restoration, followers=self.followers, reads=follower_reads, wake=wake,
+            disks=self.disks, restore_coordinator=self.restore_coordinator, followers=self.followers,
+            reads=follower_reads, wake=wake,
         )  # fmt: skip
-        self.restoration.delete_unreferenced()
+        self.restore_coordinator.delete_unreferenced()
         self.configuration.adopt_latest()
         self.elections.campaign_if_alone()
 
@@ -120,13 +126,13 @@ class RaftCore:
         )
         return is_low_on_space and self.raft.is_leader
 
-    def propose(self, command: bytes, on_settled: RestoreCallback) -> int:
+    def propose(self, command: bytes, on_settled: ProposalCallback) -> int:
         """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
         self._require_proposable()
         self.stats.proposed += 1
         return self.entries.append(bytes([KIND_COMMAND]) + command, on_settled)
 
-    def change_members(self, members: Members, on_settled: RestoreCallback) -> int:
+    def change_members(self, members: Members, on_settled: ProposalCallback) -> int:
         """Append a configuration, which takes effect immediately.
 
         Raises MembershipChangeRejected or ProposalRejected.
@@ -141,7 +147,7 @@ class RaftCore:
         self.configuration.adopt_latest()
         return index
 
-    def append(self, data: bytes, on_settled: RestoreCallback) -> int:
+    def append(self, data: bytes, on_settled: ProposalCallback) -> int:
         """Append an entry of any kind and return its index. The caller must check `may_propose`."""
         return self.entries.append(data, on_settled)
 
@@ -217,7 +223,7 @@ class RaftCore:
         """Handle a lost connection."""
         self.events.log(RaftEvent.DISCONNECTED, peer=peer)
         self.configuration.disconnect(peer)
-        self.restoration.on_disconnected(peer)
+        self.restore_coordinator.on_disconnected(peer)
         self.catchup.on_disconnected(peer)
         if peer == self.raft.leader:
             self.elections.on_leader_disconnected()
@@ -232,7 +238,7 @@ class RaftCore:
         self.transfer.end()
         self.reads.fail_all()
         self.catchup.discard_incoming()
-        self.restoration.abort("the node is stopping")
+        self.restore_coordinator.abort("the node is stopping")
         for peer in list(self.configuration.connected):
             self.on_disconnected(peer)
 
@@ -249,7 +255,7 @@ class RaftCore:
             self.failure = error
             self.events.log(RaftEvent.STOPPED, error=repr(error), applied_index=self.raft.applied_index)
             self.reads.fail_all()
-            self.restoration.abort("the node is stopping")
+            self.restore_coordinator.abort("the node is stopping")
             self.wake()
 
     # Running
@@ -271,7 +277,7 @@ class RaftCore:
                 self.transfer.end()
                 self.reads.send_requests(current_time)
             self.reads.expire(current_time)
-            self.restoration.pump(current_time)
+            self.restore_coordinator.pump(current_time)
             applicable_index = min(self.raft.commit_index, self.journal.durable_index)
             if self.raft.applied_index < applicable_index and self.space.may_attempt_write(
                 DiskConsumer.STORE, current_time
@@ -285,7 +291,7 @@ class RaftCore:
         else:
             self.reads.send_requests(current_time)
         self.followers.complete_confirmed_reads()
-        members = self.configuration.find_recovery_members()
+        members = self.configuration.find_members_to_propose()
         if members is not None and self.may_propose and not self.lacks_space:
             self.change_members(members, lambda _index: None)
         if self.transfer.successor is not None:
@@ -344,7 +350,7 @@ class RaftCore:
         self.configuration.end_quorum_recovery()
         self.configuration.force_adopt_latest()
         self._follower_reads.complete_ready(index)
-        self.restoration.delete_unreferenced()
+        self.restore_coordinator.delete_unreferenced()
 
     # Messages
 
@@ -391,7 +397,7 @@ class RaftCore:
             case wire.NotMember():
                 self.configuration.record_not_member(peer)
             case wire.StagePart() | wire.StageAck() | wire.StageEnd():
-                self.restoration.receive(peer, message)
+                self.restore_coordinator.receive(peer, message)
             case wire.ReadRequest() | wire.ReadReply():
                 raise AssertionError("read messages are handled on the fast path")
             case _:
@@ -432,7 +438,7 @@ class _CallbackDispatcher:
         core.transfer.end()
         core.followers.begin_term()
         core.entries.abandoned_index = 0
-        core.restoration.on_elected_leader()
+        core.restore_coordinator.on_elected_leader()
         core.configuration.update_cluster_disks()
 
     def on_became_leader(self) -> None:

@@ -27,7 +27,7 @@ class DiskMonitor:
                 )
                 self._transfer_not_before = now()
             else:
-                self._context.events.log(RaftEvent.DISK_SPACE, part=consumer.value)
+                self._context.events.log(RaftEvent.DISK_RECOVERED, part=consumer.value)
             self._configuration.update_cluster_disks()
 
     def record_free_space(self, free_bytes: int) -> bool:
@@ -36,7 +36,7 @@ class DiskMonitor:
         if not space.record_free_space(free_bytes):
             return False
         if not space.is_low:
-            self._context.events.log(RaftEvent.DISK_SPACE, free_bytes=free_bytes)
+            self._context.events.log(RaftEvent.DISK_RECOVERED, free_bytes=free_bytes)
         else:
             self._context.events.log(RaftEvent.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
             self._delay_transfer()

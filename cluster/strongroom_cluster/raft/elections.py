@@ -148,7 +148,7 @@ class Elections:
             return
         if raft.election_deadline == _NEVER:
             raft.reset_election_timer()
-        if self._context.space.is_full or self._context.journal.acknowledged.is_missing:
+        if self._context.space.is_full or self._context.journal.ack_watermark.has_missing_entries:
             # A node that cannot write cannot commit, so a node with disk space should lead. A log that lacks
             # acknowledged entries must never be replicated.
             raft.is_successor = False
@@ -218,7 +218,7 @@ class Elections:
             reason = "a leader is active"
         elif message.term <= self._raft.term:
             reason = "its term is stale"
-        elif journal.acknowledged.is_missing:
+        elif journal.ack_watermark.has_missing_entries:
             reason = "this node is missing acknowledged entries"
         elif (message.last_term, message.last_index) < (journal.last_term, journal.last_index):
             reason = "its log is behind"
@@ -245,7 +245,9 @@ class Elections:
 
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
         """Handle a RequestVote. pysyncobj decides based on the term and the log."""
-        if (self._is_leader_fresh and not message.is_transfer) or self._context.journal.acknowledged.is_missing:
+        if (
+            self._is_leader_fresh and not message.is_transfer
+        ) or self._context.journal.ack_watermark.has_missing_entries:
             return
         is_newer = message.term > self._raft.term
         if is_newer:

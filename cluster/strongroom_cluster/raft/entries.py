@@ -11,7 +11,7 @@ from strongroom_cluster.raft.disk.space import DiskConsumer
 from strongroom_cluster.raft.disk_monitor import DiskMonitor
 from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.replication.read_queues import FollowerReads
-from strongroom_cluster.raft.restore.coordinator import RestoreCallback, RestoreCoordinator
+from strongroom_cluster.raft.restore.coordinator import ProposalCallback, RestoreCoordinator
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_cluster.record import KIND_MEMBERS, KIND_RESTORE
 from strongroom_storage.errors import StoreFull
@@ -20,9 +20,9 @@ from strongroom_storage.errors import StoreFull
 _APPLY_BATCH_ENTRIES: Final = 64
 
 
-class _Pending(NamedTuple):
+class _PendingProposal(NamedTuple):
     term: int
-    on_settled: RestoreCallback
+    on_settled: ProposalCallback
 
 
 class EntryPipeline:
@@ -39,7 +39,7 @@ class EntryPipeline:
         configuration: ClusterConfiguration,
         *,
         disks: DiskMonitor,
-        restoration: RestoreCoordinator,
+        restore_coordinator: RestoreCoordinator,
         followers: LeaderReplication,
         reads: FollowerReads,
         wake: Callable[[], None],
@@ -48,19 +48,19 @@ class EntryPipeline:
         self._raft = raft
         self._configuration = configuration
         self._disks = disks
-        self._restoration = restoration
+        self._restoration = restore_coordinator
         self._followers = followers
         self._reads = reads
         self._wake = wake
-        self.pending: dict[int, _Pending] = {}
+        self.pending: dict[int, _PendingProposal] = {}
         self.abandoned_index = 0
 
-    def append(self, data: bytes, on_settled: RestoreCallback) -> int:
+    def append(self, data: bytes, on_settled: ProposalCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
         journal, term = self._context.journal, self._raft.term
         index = journal.last_index + 1
         journal.add(data, index, term)
-        self.pending[index] = _Pending(term, on_settled)
+        self.pending[index] = _PendingProposal(term, on_settled)
         self._wake()
         return index
 

@@ -43,7 +43,7 @@ class RaftEvent(StrEnum):
     DISK_SLOW = "disk slow"
     DISK_LOW = "disk nearly full"
     DISK_FULL = "disk full"
-    DISK_SPACE = "disk has space again"
+    DISK_RECOVERED = "disk has space again"
     PEER_DISK_STATUS = "peer disk space changed"
     EXCLUDED = "peers report that this node was removed"
     INCLUDED = "peer reports that this node is a member again"
@@ -106,7 +106,7 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.DISK_FULL: EventSpec(
         "The journal or the store cannot grow, so this node waits for space", 0.0, "warning"
     ),
-    RaftEvent.DISK_SPACE: EventSpec("This node can write again"),
+    RaftEvent.DISK_RECOVERED: EventSpec("This node can write again"),
     RaftEvent.PEER_DISK_STATUS: EventSpec("The peer's free space changed: plenty, low or none", _FLAPPING_SECONDS),
     RaftEvent.EXCLUDED: EventSpec("This node was removed while it was down", 0.0, "warning"),
     RaftEvent.INCLUDED: EventSpec("This node is a member again"),

@@ -100,9 +100,9 @@ class RaftLog(NotifyingLog):
         return self.core.configuration.is_excluded
 
     @property
-    def lacks_acknowledged(self) -> bool:
+    def lacks_acknowledged_entries(self) -> bool:
         """Return whether the disk lost acknowledged entries that no leader has resent yet."""
-        return self._journal.acknowledged.is_missing
+        return self._journal.ack_watermark.has_missing_entries
 
     @property
     def members_index(self) -> int:
@@ -247,7 +247,9 @@ class RaftLog(NotifyingLog):
             if not future.done():
                 future.set_exception(ProposalRejected(reason))
 
-        self.core.restoration.begin(stage, lambda index: resolve_proposal(future, index), on_appended, on_failed)
+        self.core.restore_coordinator.begin(
+            stage, lambda index: resolve_proposal(future, index), on_appended, on_failed
+        )
         return await future
 
     async def transfer_leadership(self, target: str | None = None) -> bool:

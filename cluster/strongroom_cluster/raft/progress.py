@@ -41,8 +41,8 @@ class OutgoingSnapshot:
     """A snapshot that is being sent to a follower."""
 
     reader: SnapshotReader
-    sent: int = 0
-    confirmed: int = 0
+    sent_bytes: int = 0
+    acked_bytes: int = 0
     requested_offset: int = 0
     is_all_sent: bool = False
     idle_rounds: int = 0
@@ -54,9 +54,9 @@ class OutgoingSnapshot:
         immediately would turn every late response into a window of chunks, and every chunk into another response.
         """
         self.requested_offset = offset
-        if not self.confirmed < offset <= self.sent:
+        if not self.acked_bytes < offset <= self.sent_bytes:
             return False
-        self.confirmed = offset
+        self.acked_bytes = offset
         self.idle_rounds = 0
         return True
 
@@ -65,13 +65,13 @@ class OutgoingSnapshot:
         self.idle_rounds += 1
         if self.idle_rounds > _SNAPSHOT_ROUNDS_MAX:
             self.idle_rounds = 0
-            self.sent = self.confirmed = min(self.requested_offset, self.sent)
+            self.sent_bytes = self.acked_bytes = min(self.requested_offset, self.sent_bytes)
             self.is_all_sent = False
 
     @property
     def may_send(self) -> bool:
         """Return whether the window allows another chunk."""
-        return not self.is_all_sent and self.sent - self.confirmed < SNAPSHOT_WINDOW_BYTES
+        return not self.is_all_sent and self.sent_bytes - self.acked_bytes < SNAPSHOT_WINDOW_BYTES
 
 
 @dataclass(slots=True)

@@ -114,8 +114,8 @@ class RaftStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
-        self.group = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
-        self.barrier = Barrier(files.backend, self.group, clock, lambda number: number <= log.members.format)
+        self.group_commit = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
+        self.barrier = Barrier(files.backend, self.group_commit, clock, lambda number: number <= log.members.format)
         self._transport = transport
         self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
@@ -131,7 +131,7 @@ class RaftStore:
         self._members = log.members
         log.after_apply(self._after_apply)
         log.watch_leader(self._on_leader_change)
-        log.watch_disk_full(self.group.reject_queued_writes)
+        log.watch_disk_full(self.group_commit.reject_queued_writes)
         sources.machine.on_replaced.append(self._on_store_replaced)
 
     def _describe_disk_shortage(self) -> str:
@@ -186,7 +186,7 @@ class RaftStore:
         await self.log.transfer_leadership()
         await self.peer_connections.close()
         await self.log.stop()
-        await self.group.drain()
+        await self.group_commit.drain()
 
     async def close(self) -> None:
         """Leave the cluster, seal the barrier and close the files. Idempotent."""
@@ -195,7 +195,7 @@ class RaftStore:
         self._is_closed = True
         await self.leave()
         await self.log.close()
-        self.log.core.journal.acknowledged.close()
+        self.log.core.journal.ack_watermark.close()
         self.barrier.seal()
         self._sources.snapshots.close()
         self.stages.close()
@@ -239,7 +239,7 @@ class RaftStore:
 
     def _on_store_replaced(self) -> None:
         """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
-        self.group.reject_stale_writes()
+        self.group_commit.reject_stale_writes()
         for listener in self.on_replaced:
             listener()
 
@@ -363,16 +363,16 @@ def _decode_stored_members(stored: bytes | None) -> Members:
 
 def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_recovering_quorum: bool) -> None:
     """Handle a log that lacks acknowledged entries. Raises LogDiverged if no other node can supply them."""
-    acknowledged, end = journal.acknowledged, journal.end
-    if not acknowledged.is_missing:
+    ack_watermark, end = journal.ack_watermark, journal.end
+    if not ack_watermark.has_missing_entries:
         return
-    indexes = {"last_index": end.last_index, "acknowledged_index": acknowledged.watermark.last_index}
+    indexes = {"last_index": end.last_index, "acknowledged_index": ack_watermark.watermark.last_index}
     if is_recovering_quorum:
         _log.warning("quorum recovery: continuing without the missing acknowledged entries", **indexes)
-        acknowledged.accept_loss(end)
+        ack_watermark.accept_loss(end)
     elif is_sole_voter:
         raise LogDiverged(
-            f"the journal ends at {end.last_index}, but {acknowledged.watermark.last_index} was acknowledged, and"
+            f"the journal ends at {end.last_index}, but {ack_watermark.watermark.last_index} was acknowledged, and"
             " no other node has the missing entries: restore the journal's files or a snapshot; to accept the loss,"
             " list this node in peers.json"
         )

@@ -39,7 +39,7 @@ _LENGTH_BYTES: Final = 4
 _UNSENT_BYTES_MAX: Final = 64 << 20
 
 # Redial delay after being rejected as a non-member. If the node is added, a member dials it.
-NOT_MEMBER_SECONDS: Final = 5.0
+NOT_MEMBER_REDIAL_SECONDS: Final = 5.0
 # An authenticated node greets immediately. It needs one connection, but several overlap while it reconnects.
 GREETING_TIMEOUT_SECONDS: Final = 2.0
 LINKS_PER_PEER_MAX: Final = 4
@@ -97,7 +97,7 @@ class MTLSTransport:
         self._addresses: dict[str, str] = {}
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
-        self._open: set[_Link] = set()
+        self._open_links: set[_Link] = set()
         self._rejected_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
         self._receiver: TransportReceiver | None = None
         self._context: ssl.SSLContext | None = None
@@ -108,8 +108,8 @@ class MTLSTransport:
         Connections to peers whose CA is no longer trusted are redialed by their dialer and closed after a grace period.
         """
         self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
-        for link in self._open:
-            if not link.is_stale and not link.is_trusted(credentials.trusted):
+        for link in self._open_links:
+            if not link.is_stale and not link.is_trusted(credentials.trusted_cas):
                 link.is_stale = True
                 asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.abort)
 
@@ -131,7 +131,7 @@ class MTLSTransport:
         self._dialers.clear()
         for dialer in dialers:
             dialer.cancel()
-        for link in list(self._open):
+        for link in list(self._open_links):
             link.abort()
         self._links.clear()
         await asyncio.gather(*dialers, return_exceptions=True)
@@ -229,12 +229,12 @@ class MTLSTransport:
 
     def admit_link(self, link: "_Link") -> bool:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
-        self._open.add(link)
+        self._open_links.add(link)
         if self._is_non_member(link.peer):
             self.rejection_log.report_rejection("not a member of this cluster", link.peer)
             link.send(GREETING)
             link.send_and_close(NotMember())
-        elif sum(other.peer == link.peer for other in self._open) > LINKS_PER_PEER_MAX:
+        elif sum(other.peer == link.peer for other in self._open_links) > LINKS_PER_PEER_MAX:
             self.rejection_log.report_rejection("too many connections from one node", link.peer)
             link.abort()
         else:
@@ -256,7 +256,7 @@ class MTLSTransport:
 
     def unregister_link(self, link: "_Link") -> None:
         """Unregister a closed link."""
-        self._open.discard(link)
+        self._open_links.discard(link)
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
             if self._receiver is not None:
@@ -265,7 +265,7 @@ class MTLSTransport:
     def on_message(self, peer: str, message: Message) -> None:
         """Pass a link's message to the receiver."""
         if type(message) is NotMember:
-            self._rejected_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_SECONDS
+            self._rejected_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_REDIAL_SECONDS
         if self._receiver is not None and not self.is_silent:
             self._receiver.receive(peer, message)
 
@@ -317,9 +317,9 @@ class _Link(asyncio.Protocol):
         else:
             traffic.dropped += 1
 
-    def is_trusted(self, trusted: bytes) -> bool:
-        """Return whether one of the CAs in `trusted` issued the peer's certificate."""
-        return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted)
+    def is_trusted(self, trusted_cas: bytes) -> bool:
+        """Return whether one of the CAs in `trusted_cas` issued the peer's certificate."""
+        return self._transport is None or is_trusted(self._transport.get_extra_info("ssl_object"), trusted_cas)
 
     def abort(self) -> None:
         """Abort the connection and ignore any data already received."""

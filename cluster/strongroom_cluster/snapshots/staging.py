@@ -35,12 +35,12 @@ from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import sync_directory
 
 STAGED_DIRECTORY: Final = "staged"
-INTENT: Final = "restoring"
-_CHECKPOINT: Final = "checkpoint"
-_LIVE: Final = "live"
-_RECEIVED: Final = "received"  # the draft that the leader is sending
-BUILT: Final = "built"  # the draft that is unpacked from an archive
-UPLOAD: Final = "upload"  # the file of an uploaded archive
+INTENT_FILE: Final = "restoring"
+_CHECKPOINT_DIRECTORY: Final = "checkpoint"
+_LIVE_DIRECTORY: Final = "live"
+_RECEIVED_DRAFT: Final = "received"  # the draft that the leader is sending
+UNPACKED_DRAFT: Final = "built"  # the draft that is unpacked from an archive
+UPLOAD_FILE: Final = "upload"  # the file of an uploaded archive
 
 # Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
 SPARE_BYTES: Final = 1 << 30
@@ -61,10 +61,10 @@ def finish_interrupted_restore(directory: StoreDirectory) -> None:
     Raises JournalCorrupt.
     """
     staged = directory.path / STAGED_DIRECTORY
-    for name in (_RECEIVED, BUILT):
+    for name in (_RECEIVED_DRAFT, UNPACKED_DRAFT):
         shutil.rmtree(staged / name, ignore_errors=True)
-    (staged / UPLOAD).unlink(missing_ok=True)
-    intent = directory.path / INTENT
+    (staged / UPLOAD_FILE).unlink(missing_ok=True)
+    intent = directory.path / INTENT_FILE
     if not intent.exists():
         return
     try:
@@ -99,15 +99,15 @@ def _translate_store_full() -> Iterator[None]:
 
 
 class StageDraft:
-    """A state that is being staged. Only one thread may use it at a time."""
+    """A draft: a state that is being staged, and has no ID yet. Only one thread may use it at a time."""
 
     def __init__(self, staged: Path, name: str) -> None:
         self.directory = staged / name
-        self.finished_directory = self.directory / _CHECKPOINT  # holds the state once it is finished
+        self.finished_directory = self.directory / _CHECKPOINT_DIRECTORY  # holds the state once it is finished
         shutil.rmtree(self.directory, ignore_errors=True)
-        (self.directory / _LIVE).mkdir(mode=0o700, parents=True)
-        (self.directory / _CHECKPOINT).mkdir(mode=0o700)
-        self.store = LMDBBackend(self.directory / _CHECKPOINT)
+        (self.directory / _LIVE_DIRECTORY).mkdir(mode=0o700, parents=True)
+        (self.directory / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700)
+        self.store = LMDBBackend(self.directory / _CHECKPOINT_DIRECTORY)
         self._bytes_since_check = _SYNC_INTERVAL_BYTES
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
@@ -137,11 +137,11 @@ class StageDraft:
         """Create and sync both copies. Raises StagingRejected if the disk fills up."""
         self.store.sync()
         self.store.close()
-        file = self.directory / _CHECKPOINT / DATA_FILE
+        file = self.directory / _CHECKPOINT_DIRECTORY / DATA_FILE
         (file.parent / "lock.mdb").unlink(missing_ok=True)
         require_space(self.directory, file.stat().st_size)
-        copy_file(file, self.directory / _LIVE / DATA_FILE)
-        for subdirectory in (_CHECKPOINT, _LIVE):
+        copy_file(file, self.directory / _LIVE_DIRECTORY / DATA_FILE)
+        for subdirectory in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY):
             sync_directory(self.directory / subdirectory)
         sync_directory(self.directory)
 
@@ -184,7 +184,7 @@ class FileStagedStates:
         shared = self._open_stores.get(stage)
         if shared is None:
             shared = self._open_stores[stage] = _SharedStore(
-                self.directory / stage.hex() / _CHECKPOINT, lambda: self._on_stage_closed(stage)
+                self.directory / stage.hex() / _CHECKPOINT_DIRECTORY, lambda: self._on_stage_closed(stage)
             )
         return SnapshotStreamReader(shared.open_read_view(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
@@ -209,15 +209,15 @@ class FileStagedStates:
         """
         self._close_stage(stage)
         source = self.directory / stage.hex()
-        for subdirectory in (_CHECKPOINT, _LIVE):
+        for subdirectory in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY):
             write_restore_metadata(source / subdirectory, self._backend, index, term)
-        write_intent(self._store_directory / INTENT, index)
+        write_intent(self._store_directory / INTENT_FILE, index)
         target = self._store_directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
-        (source / _CHECKPOINT).rename(target)
+        (source / _CHECKPOINT_DIRECTORY).rename(target)
         sync_directory(self._store_directory)
-        old_file = self._backend.replace_with(source / _LIVE / DATA_FILE)
-        (self._store_directory / INTENT).unlink()
+        old_file = self._backend.replace_with(source / _LIVE_DIRECTORY / DATA_FILE)
+        (self._store_directory / INTENT_FILE).unlink()
         sync_directory(self._store_directory)
         self._staged_ids.discard(stage)
         self._executor.submit(_delete_replaced_files, self._store_directory, source, old_file, index)
@@ -309,7 +309,7 @@ class StageReceiver:
 
     def _put(self, data: bytes) -> None:
         if self._draft is None:
-            self._draft = StageDraft(self._stages.directory, _RECEIVED)
+            self._draft = StageDraft(self._stages.directory, _RECEIVED_DRAFT)
         records = self._parser.feed(data)
         if records:
             self._draft.append(records)

@@ -30,7 +30,7 @@ class NoticeReceiver:
     def renew(self, credentials: NodeCredentials) -> None:
         """Close the connections of peers whose CA is no longer trusted."""
         for transport in list(self._transports.values()):
-            if not is_trusted(transport.get_extra_info("ssl_object"), credentials.trusted):
+            if not is_trusted(transport.get_extra_info("ssl_object"), credentials.trusted_cas):
                 transport.abort()
 
     def close(self) -> None:

@@ -41,7 +41,7 @@ def encode_settings(credentials: NodeCredentials, addresses: Collection[str]) ->
     settings = {
         "certificate": credentials.certificate.decode(),
         "key": credentials.key.reveal().decode(),
-        "trusted": credentials.trusted.decode(),
+        "trusted": credentials.trusted_cas.decode(),
         "addresses": list(addresses),
     }
     return json.dumps(settings).encode() + b"\n"

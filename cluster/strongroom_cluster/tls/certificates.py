@@ -123,8 +123,8 @@ def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str
             raise CertificateInvalid("the peer certificate must have exactly one DNS SAN, the node ID")
 
 
-def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:
-    """Return whether one of the CAs in `trusted` (PEM) signed the peer's certificate.
+def is_trusted(tls: ssl.SSLObject | None, trusted_cas: bytes) -> bool:
+    """Return whether one of the CAs in `trusted_cas` (PEM) signed the peer's certificate.
 
     Connections last for days, so check again whenever a CA is retired. A connection without TLS comes from one of this
     node's own processes and is trusted.
@@ -133,7 +133,7 @@ def is_trusted(tls: ssl.SSLObject | None, trusted: bytes) -> bool:
     if der is None:
         return tls is None
     certificate = x509.load_der_x509_certificate(der)
-    for ca in x509.load_pem_x509_certificates(trusted):
+    for ca in x509.load_pem_x509_certificates(trusted_cas):
         with suppress(ValueError, TypeError, InvalidSignature):
             certificate.verify_directly_issued_by(ca)
             return True

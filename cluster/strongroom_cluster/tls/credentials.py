@@ -17,7 +17,7 @@ class NodeCredentials:
 
     certificate: bytes
     key: SecretBytes = field(repr=False)
-    trusted: bytes = b""
+    trusted_cas: bytes = b""
 
 
 def create_tls_context(
@@ -36,7 +36,7 @@ def create_tls_context(
     context.set_alpn_protocols(list(protocols))
     if is_server:
         context.num_tickets = 0  # connections last for days; a ticket would only outlive a certificate
-    context.load_verify_locations(cadata=credentials.trusted.decode("ascii"))
+    context.load_verify_locations(cadata=credentials.trusted_cas.decode("ascii"))
     load_chain(context, credentials.certificate, credentials.key)
     return context
 

@@ -152,7 +152,7 @@ class DependencyStore:
             _log.info("secret fetch recovered", secret=str(entry.dependency))
             entry.failures, entry.error = 0, ""
             self._on_status()
-        if previous is None or not fetch_result.is_same(previous):
+        if previous is None or not fetch_result.has_same_value(previous):
             _log.debug("secret changed", secret=str(entry.dependency))
             self.values[entry.dependency] = fetch_result.value
             self._on_change(entry.dependency)

@@ -50,7 +50,7 @@ class FetchResult:
     expires_with_token: bool = False
     """Whether a write's result is a child token or in the cubbyhole. Leases have their own renewer."""
 
-    def is_same(self, other: "FetchResult") -> bool:
+    def has_same_value(self, other: "FetchResult") -> bool:
         """Compare the values, ignoring the request ID that differs in every response."""
         if isinstance(self.value, Secret):
             return self.envelope._replace(request_id="") == other.envelope._replace(request_id="")

@@ -14,7 +14,7 @@ from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import AgentPlan
 from strongroom_node.agent.service import Agent
 from strongroom_node.agent.supervisor import FORWARDED_SIGNALS
-from strongroom_node.process.notify import READY, STOPPING, notify, reloading
+from strongroom_node.process.notify import READY, STOPPING, build_reloading_message, notify
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_node.telemetry.log_format import format_exception
@@ -65,7 +65,7 @@ async def _serve(plan: AgentPlan, options: AgentOptions, log: ServerLog) -> int:
 
 def _handle_signals(agent: Agent, log: ServerLog) -> None:
     def reload() -> None:
-        notify(reloading())
+        notify(build_reloading_message())
         log.reopen()
         if (plan := agent.reload()) is not None:
             log.configure_level(plan.log.level)

@@ -20,7 +20,7 @@ from strongroom_node.agent.runtime import Runtime
 if TYPE_CHECKING:
     from strongroom_node.agent.sink_encryption import SinkEncryptor
 
-_BACKOFF: Final = REQUEST_BACKOFF._replace(max_seconds=4.0)
+_LOCAL_BACKOFF: Final = REQUEST_BACKOFF._replace(max_seconds=4.0)
 """An application may be waiting for its token after it wrote `dh_path`, so local failures are retried soon."""
 _KEY_FILE_BYTES_MAX: Final = 4096
 
@@ -61,7 +61,7 @@ class Sink:
                 if reason != describe_error(error):
                     _log.error("cannot write the sink", path=str(self._path), error=describe_error(error))
                 failures, reason = failures + 1, describe_error(error)
-                backoff = REQUEST_BACKOFF if isinstance(error, ClientError) else _BACKOFF
+                backoff = REQUEST_BACKOFF if isinstance(error, ClientError) else _LOCAL_BACKOFF
                 clock = self._runtime.clock
                 await wait_for_event(clock, self._has_new_token, backoff.compute_delay(failures, clock.random()))
             else:

@@ -79,15 +79,15 @@ class AuditManager:
         headers: Callable[[], dict[str, Any]],
         send_links: SendLinks,
         now: Callable[[], float],
-        rules: DeviceRestrictions,
+        restrictions: DeviceRestrictions,
     ) -> None:
         """Create the components. `directory` is the storage directory, or None for a temporary spool.
 
         `send_links` sends the latest links to the active node.
         """
-        self.rules = rules
+        self.restrictions = restrictions
         self.table = DeviceTable(barrier)
-        self.declared = DeclaredDevices(self.table, rules.declared)
+        self.declared = DeclaredDevices(self.table, restrictions.declared)
         self.anchors = AnchorStore(barrier, now)
         self._barrier = barrier
         self._send_to_active = send_links
@@ -153,15 +153,16 @@ class AuditManager:
 
     async def enable(self, device: AuditDevice) -> None:
         """Test a device on this node, then enable it on every node. Raises BadRequest."""
-        rules, options = self.rules, device.options
-        if not rules.allows_devices:
+        restrictions = self.restrictions
+        options = device.options
+        if not restrictions.allows_devices:
             raise BadRequest("the configuration does not allow audit devices to be enabled through the API")
-        if options.get("prefix") and not rules.allows_prefix:
+        if options.get("prefix") and not restrictions.allows_prefix:
             raise BadRequest("the prefix option requires allow_audit_log_prefixing in the server configuration")
         if device.path in self.declared.by_path:
             raise BadRequest("path already in use")
         parse_entry_format(options)
-        sink = create_sink(device.type, options, rules.directories)
+        sink = create_sink(device.type, options, restrictions.directories)
         require_free_path(device.path, self.table.all())
         if not parse_flag(options, "skip_test"):
             await asyncio.to_thread(probe_sink, sink)
@@ -179,10 +180,10 @@ class AuditManager:
         await self.table.remove(path)
         self._devices_changed.set()
 
-    def reload(self, rules: DeviceRestrictions) -> None:
+    def reload(self, restrictions: DeviceRestrictions) -> None:
         """Apply a new configuration, and reopen the files and connections of all devices, as log rotation requires."""
-        self.rules = rules
-        self.declared.reload(rules.declared)
+        self.restrictions = restrictions
+        self.declared.reload(restrictions.declared)
         for delivery, _ in self._deliveries.values():
             delivery.reopen()
 
@@ -251,7 +252,7 @@ class AuditManager:
         self._deliveries[device.uuid] = delivery, task
 
     def _create_sink(self, uuid: str) -> Sink:
-        device, directories = self.rules.resolve_device(self._latest_devices[uuid])
+        device, directories = self.restrictions.resolve_device(self._latest_devices[uuid])
         return create_sink(device.type, device.options, directories)
 
     def _trim_spool(self) -> None:

@@ -13,19 +13,19 @@ class KeyCounter:
         self._depth = depth
         self._prefix = prefix
         # Loaded at run time, because the CLI imports no server code.
-        self._format = import_module("strongroom_cluster.snapshots.stream")
-        self._reserved = import_module("strongroom_storage.entry").RESERVED
-        self._parser = self._format.SnapshotParser()
+        self._stream_module = import_module("strongroom_cluster.snapshots.stream")
+        self._reserved_prefix = import_module("strongroom_storage.entry").RESERVED
+        self._parser = self._stream_module.SnapshotParser()
 
     def count_chunk(self, chunk: bytes) -> None:
         """Count the records in the next chunk of the state. Raises CorruptArchive."""
         try:
             records = self._parser.feed(chunk)
-        except self._format.SnapshotInvalid as error:
+        except self._stream_module.SnapshotInvalid as error:
             raise CorruptArchive(f"-depth and -filter require a valid Strongroom snapshot: {error}") from error
         for key, record in records:
             name = key.decode("utf-8", "replace")
-            if name.startswith(self._prefix) and not key.startswith(self._reserved):
+            if name.startswith(self._prefix) and not key.startswith(self._reserved_prefix):
                 group = "/".join(name.split("/")[: self._depth or None])
                 count = self.counts.setdefault(group, {"records": 0, "bytes": 0})
                 count["records"] += 1

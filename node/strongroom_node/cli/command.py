@@ -22,6 +22,7 @@ class Command(NamedTuple):
     arguments_min: int = 0
     arguments_max: int = 0
     needs_data: bool = False
+    """Whether data must follow the required arguments. It affects only the expected count in error messages."""
     has_client: bool = True
     argument_completion: Literal["", "files", "paths"] = ""
     passes_arguments: bool = False

@@ -74,7 +74,7 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
     if command.argument_completion != "paths" or parsed.arguments:
         return []
     context = Context(PROGRAM, [], parsed.flags, streams, settings, is_completion=True)
-    return complete_path(context, current_word, is_key=match.name.startswith("kv "))
+    return complete_path(context, current_word, is_kv_command=match.name.startswith("kv "))
 
 
 def _complete_flags(flags: tuple[Flag, ...], previous_word: str, current_word: str) -> list[str]:

@@ -77,9 +77,9 @@ class Context(NamedTuple):
     ) -> Response:
         """Send one request; a failure becomes "<error_prefix>: <error>" with exit code 2."""
         client = self.create_client()
-        return self.attempt(error_prefix, lambda: client.call(method, path, body, query, **options))
+        return self.run_request(error_prefix, lambda: client.call(method, path, body, query, **options))
 
-    def attempt(self, error_prefix: str, action: Callable[[], Response]) -> Response:
+    def run_request(self, error_prefix: str, action: Callable[[], Response]) -> Response:
         """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2."""
         from strongroom_node.cli.progress import show_long_wait  # help and completion need no threads
 

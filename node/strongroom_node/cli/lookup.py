@@ -46,19 +46,19 @@ class CommandMatch(NamedTuple):
     node: CommandNode | None
     name: str
     remaining_words: list[str]
-    legacy: str = ""
+    legacy_name: str = ""
 
 
 def find_command(words: Sequence[str]) -> CommandMatch:
     """Walk the tree along the words; `node` is None if the first word is not a command."""
     if not words:
         return CommandMatch(None, "", [])
-    legacy = ""
+    legacy_name = ""
     if words[0] not in COMMANDS and words[0] in LEGACY_COMMANDS:
-        legacy = words[0]
-        words = [*LEGACY_COMMANDS[legacy].split(), *words[1:]]
+        legacy_name = words[0]
+        words = [*LEGACY_COMMANDS[legacy_name].split(), *words[1:]]
     elif _is_legacy_login(words):
-        legacy = "auth"
+        legacy_name = "auth"
         words = ["login", *words[1:]]
     node: CommandNode | None = COMMANDS.get(words[0])
     if node is None:
@@ -67,7 +67,7 @@ def find_command(words: Sequence[str]) -> CommandMatch:
     while depth < len(words) and words[depth] in node.children:
         node = node.children[words[depth]]
         depth += 1
-    return CommandMatch(node, " ".join(words[:depth]), list(words[depth:]), legacy)
+    return CommandMatch(node, " ".join(words[:depth]), list(words[depth:]), legacy_name)
 
 
 def _is_legacy_login(words: Sequence[str]) -> bool:

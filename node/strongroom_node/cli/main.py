@@ -156,9 +156,9 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
 
         streams.print_line(format_command_help(program, match.name, command, flags))
         return OK
-    if match.legacy:
+    if match.legacy_name:
         streams.print_stderr(
-            f'WARNING! "{program} {match.legacy}" is deprecated. Please use "{program} {match.name}" instead.\n'
+            f'WARNING! "{program} {match.legacy_name}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
     try:
         parsed = parse_flags(

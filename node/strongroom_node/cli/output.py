@@ -77,10 +77,10 @@ def print_warnings(context: Context, warnings: list[str] | None) -> None:
     context.streams.print_stderr()
 
 
-def print_response_warnings(context: Context, reply: Response) -> None:
+def print_response_warnings(context: Context, response: Response) -> None:
     """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
-    secret = reply.envelope()
-    header = reply.headers.get(WARNING_HEADER)
+    secret = response.envelope()
+    header = response.headers.get(WARNING_HEADER)
     print_warnings(context, [header] if header else secret.warnings if secret else None)
 
 

@@ -17,15 +17,15 @@ DESCENT_DEPTH_MAX: Final = 4
 _HELP_PATH_PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 
 
-def complete_path(context: Context, typed_prefix: str, *, is_key: bool) -> list[str]:
+def complete_path(context: Context, typed_prefix: str, *, is_kv_command: bool) -> list[str]:
     """Return the server paths that start with `typed_prefix`.
 
-    Set `is_key` for commands that take KV keys of any version.
+    Set `is_kv_command` for commands that take KV keys of any version.
     """
 
     def list_children(directory: str) -> set[str]:
         try:
-            return _list_children(context, directory, is_key=is_key)
+            return _list_children(context, directory, is_kv_command=is_kv_command)
         except (CommandFailed, ClientError):
             return set()
 
@@ -64,12 +64,12 @@ def _list_files(directory: str) -> set[str]:
         return set()
 
 
-def _list_children(context: Context, directory: str, *, is_key: bool) -> set[str]:
+def _list_children(context: Context, directory: str, *, is_kv_command: bool) -> set[str]:
     """List the names under a path prefix. Those with children end in a slash."""
     mount = context.flags.get_string("mount").strip("/") if context.flags.is_declared("mount") else ""
     if not directory and not mount:
-        return _list_mounts(context, is_key=is_key)
-    if not is_key:
+        return _list_mounts(context, is_kv_command=is_kv_command)
+    if not is_kv_command:
         return _list_keys(context, directory) | _list_declared_paths(context, directory)
     full_path = f"{mount}/{directory}" if mount else directory
     kv_mount, version = find_kv_mount(context, full_path.rstrip("/"))
@@ -77,16 +77,18 @@ def _list_children(context: Context, directory: str, *, is_key: bool) -> set[str
     return _list_keys(context, f"{kv_mount}/metadata/{key}" if version == 2 else full_path)
 
 
-def _list_mounts(context: Context, *, is_key: bool) -> set[str]:
+def _list_mounts(context: Context, *, is_kv_command: bool) -> set[str]:
     data = context.call("", "GET", "sys/internal/ui/mounts").data()
     engines = data.get("secret")
     methods = data.get("auth")
     names = {
         path
         for path, mount in (engines if isinstance(engines, dict) else {}).items()
-        if not is_key or (isinstance(mount, dict) and mount.get("type") in ("kv", "generic"))
+        if not is_kv_command or (isinstance(mount, dict) and mount.get("type") in ("kv", "generic"))
     }
-    return names if is_key else names | {f"auth/{path}" for path in (methods if isinstance(methods, dict) else {})}
+    return (
+        names if is_kv_command else names | {f"auth/{path}" for path in (methods if isinstance(methods, dict) else {})}
+    )
 
 
 def _list_keys(context: Context, directory: str) -> set[str]:

@@ -53,8 +53,8 @@ class ProgressLine:
         self._stderr = stderr
         self._clock = clock
         self._is_terminal = stderr.isatty()
-        self._first_time = clock() + (delay_seconds if self._is_terminal else LOG_INTERVAL_SECONDS)
-        self._due_time = self._first_time
+        self._first_draw_time = clock() + (delay_seconds if self._is_terminal else LOG_INTERVAL_SECONDS)
+        self._due_time = self._first_draw_time
         self._step = ""
         self._sample: _Sample | None = None
         self._drawn_columns = 0
@@ -64,13 +64,13 @@ class ProgressLine:
 
     def __enter__(self) -> Self:
         """Start repeating the latest update."""
-        self._outer_state = _is_showing.set(True)
+        self._is_showing_token = _is_showing.set(True)
         self._ticker.start()
         return self
 
     def __exit__(self, *_error: object) -> None:
         """Stop, and clear the line."""
-        _is_showing.reset(self._outer_state)
+        _is_showing.reset(self._is_showing_token)
         self._stopped.set()
         self._ticker.join()
         self.clear()
@@ -129,7 +129,7 @@ class ProgressLine:
         else:
             self._sample = _Sample(label, done, total, unit, now, done)
             if self._is_terminal:
-                self._due_time = self._first_time
+                self._due_time = self._first_draw_time
         if now >= self._due_time:
             self.refresh()
 

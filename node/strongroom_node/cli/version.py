@@ -1,4 +1,4 @@
-"""The version that the CLI reports. It leads with Vault's version, so that scripts that check it keep working."""
+"""The version that the CLI reports. It starts with Vault's version, so that scripts that check it keep working."""
 
 from strongroom_node.version import VAULT_VERSION, read_build_version
 

@@ -62,7 +62,7 @@ IGNORED_SETTINGS: Final = frozenset(
 )
 """Top-level settings without effect. Setting one to a non-empty value produces a notice."""
 
-LISTENER_PREFIXES: Final = (
+IGNORED_LISTENER_PREFIXES: Final = (
     "max_request_json_memory",
     "purpose",
     "redact_",
@@ -70,7 +70,7 @@ LISTENER_PREFIXES: Final = (
     "tls_prefer_server_cipher_suites",
     "x_forwarded_for_client_cert_",
 )
-TELEMETRY_PREFIXES: Final = (
+IGNORED_TELEMETRY_PREFIXES: Final = (
     "add_lease_metrics_namespace_labels",
     "add_mount_point_rollback_metrics",
     "circonus_",
@@ -79,7 +79,7 @@ TELEMETRY_PREFIXES: Final = (
     "statsd_",
     "statsite_",
 )
-RAFT_PREFIXES: Final = (
+IGNORED_RAFT_PREFIXES: Final = (
     "autopilot_reconcile",
     "autopilot_redundancy",
     "autopilot_upgrade",

@@ -78,15 +78,15 @@ def _report_ignored_in_ha_storage(config: ServerConfig) -> Iterator[ConfigNotice
 
 def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for listener in config.listeners:
-        for name in _list_changed_fields(listener, availability.LISTENER_PREFIXES):
+        for name in _list_changed_fields(listener, availability.IGNORED_LISTENER_PREFIXES):
             yield ConfigNotice(f"{name} of the listener on {listener.address} has no effect in this version")
         if listener.profiling.unauthenticated_pprof_access:
             yield ConfigNotice(f"profiling of the listener on {listener.address} has no effect in this version")
-    for name in _list_changed_fields(config.telemetry, availability.TELEMETRY_PREFIXES):
+    for name in _list_changed_fields(config.telemetry, availability.IGNORED_TELEMETRY_PREFIXES):
         yield ConfigNotice(f"{name} of telemetry has no effect in this version")
     if config.storage is not None and config.storage.raft is not None:
         location = config.storage.location
-        for name in _list_changed_fields(config.storage.raft, availability.RAFT_PREFIXES):
+        for name in _list_changed_fields(config.storage.raft, availability.IGNORED_RAFT_PREFIXES):
             yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', location)
 
 

@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from strongroom_node.core.components import Components
 from strongroom_node.identity.mfa.factors import parse_request_headers
-from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
+from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator
 from strongroom_node.policy.permission import Decision
 from strongroom_node.sdk.errors import PermissionDenied, PolicyDenied
 from strongroom_node.sdk.request import Request

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
-from strongroom_node.identity.mfa.gate import LoginUser, MFAValidator, match_enforcements
 from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
+from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, match_enforcements
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount
@@ -37,7 +37,7 @@ class LoginProcessor:
 
     def __init__(self, components: Components) -> None:
         self._components = components
-        self.gate = MFAValidator(components.identity.mfa, ServiceEnvironment(now=components.now))
+        self.mfa_validator = MFAValidator(components.identity.mfa, ServiceEnvironment(now=components.now))
         self._pending_logins = PendingLogins(components.identity.mfa)
 
     async def complete_login(self, request: Request, route: Route, response: Response) -> None:
@@ -66,11 +66,11 @@ class LoginProcessor:
                 path=request.path,
                 accessor=mount.accessor,
                 address=request.remote_address,
-                changes=record_indexes,
+                record_indexes=record_indexes,
             )
             requirement = {
                 "mfa_request_id": request_id,
-                "mfa_constraints": self.gate.describe_requirement(enforcements),
+                "mfa_constraints": self.mfa_validator.describe_requirement(enforcements),
             }
             response.auth = Auth(mfa_requirement=requirement)
             response.warn(MFA_REQUIRED)
@@ -102,11 +102,11 @@ class LoginProcessor:
             raise BadRequest("invalid request ID")
         entity_id = pending_login.entity_id
         await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending_login.address)
-        if await self._pending_logins.take(login_id) is None:
+        if await self._pending_logins.consume(login_id) is None:
             raise BadRequest("invalid request ID")
         if entity_id and not components.identity.is_active(entity_id):
             raise PermissionDenied
-        require_unchanged(pending_login.changes, self._get_record_indexes(mount, pending_login.changes))
+        require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
         response = Response()
         await self._issue_token(pending_login.login, entity_id, mount, pending_login.path, response)
         return response
@@ -132,7 +132,7 @@ class LoginProcessor:
             next(existing_aliases, login.alias),
             login.alias_metadata,
             login.groups or (),
-            is_typed="{username}" in route.type.login_path or route.type.is_case_insensitive,
+            is_user_input="{username}" in route.type.login_path or route.type.is_case_insensitive,
             former_names=login.former_aliases,
             custom_metadata=login.token.alias_custom_metadata,
         )
@@ -149,7 +149,7 @@ class LoginProcessor:
         if entity is None:
             return match_enforcements(enforcements, mount, ())
         direct_ids, inherited_ids = identity.list_group_ids(entity.id)
-        return match_enforcements(enforcements, mount, (entity.id, *entity.merged, *direct_ids, *inherited_ids))
+        return match_enforcements(enforcements, mount, (entity.id, *entity.merged_ids, *direct_ids, *inherited_ids))
 
     async def _require_mfa(
         self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str
@@ -157,7 +157,7 @@ class LoginProcessor:
         context = self._components.identity.get_template_context(entity_id)
         if context is None:
             raise PermissionDenied
-        await self.gate.validate(enforcements, LoginUser(context, address), factors)
+        await self.mfa_validator.validate(enforcements, LoginUser(context, address), factors)
 
     async def _issue_token(
         self, login: Login, entity_id: str, mount: Mount, path: str, response: Response, *, is_inline: bool = False

@@ -135,7 +135,7 @@ class Pipeline:
             return None
         declaration, request.fields = matched
         request.declaration = declaration
-        named_path = route.names.get(id(declaration))
+        named_path = route.named_paths.get(id(declaration))
         if named_path is not None:  # canonicalize the path for audit records, leases and quotas
             request.fields = named_path.read(request.fields)
             path = mount.path + named_path.build_path(request.fields)
@@ -217,7 +217,7 @@ class Pipeline:
         except PolicyNotCompiled:
             acl = await self._components.acl_resolver.load_acl(entry, request.identity_policies)
             path = request.path
-        if route is not None and declaration is not None and id(declaration) in route.names:
+        if route is not None and declaration is not None and id(declaration) in route.named_paths:
             spelling = route.find_spelling(declaration)
             if spelling is not None:
                 acl = await self._components.acl_resolver.load_spelling(acl, spelling)

@@ -35,10 +35,10 @@ class ClusterSettings:
     async def write(self, name: str, value: dict[str, Any]) -> None:
         """Replace the named map."""
         with self._view.transaction() as tx:
-            self.put_in(tx, name, value)
+            self.put_in_transaction(tx, name, value)
         await tx.commit()
 
-    def put_in(self, tx: Transaction, name: str, value: dict[str, Any]) -> None:
+    def put_in_transaction(self, tx: Transaction, name: str, value: dict[str, Any]) -> None:
         """Replace the named map in the caller's transaction."""
         tx.at(self._view).put(name, pack(value))
 

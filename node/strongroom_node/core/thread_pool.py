@@ -51,7 +51,7 @@ class ThreadPool:
     """A thread pool with a bounded queue, which no tenant can fill.
 
     One tenant may use half of the threads, and all tenants together leave one to the root namespace. Without
-    `reserves_threads`, which suits short work, tenants may use every thread but take turns with all other callers.
+    `reserves_threads`, which suits short work, tenants may use every thread, and share them with all other callers.
     `count_other_requests` returns a running total. While the rate of those requests is high, one thread stays idle.
     """
 
@@ -126,7 +126,7 @@ class ThreadPool:
             jobs = self._deferred_jobs.pop(tenant)
             job = jobs.popleft()
             if jobs:
-                self._deferred_jobs[tenant] = jobs  # at the end, so that tenants take turns
+                self._deferred_jobs[tenant] = jobs  # at the end, so that tenants are served round-robin
             self._pool.submit(self._run_tenant_job, job)
             self._submitted_by_tenant[tenant] += 1
 
@@ -156,7 +156,9 @@ class ThreadPool:
 
     def _count_reserved_threads(self) -> int:
         """Return how many threads stay idle, based on the recent request rate. Needs `_slot_condition`."""
-        (sampled_at, previous_count), now, request_count = self._last_sample, time.monotonic(), self._count_requests()
+        sampled_at, previous_count = self._last_sample
+        now = time.monotonic()
+        request_count = self._count_requests()
         if now - sampled_at >= _SAMPLE_INTERVAL_SECONDS:
             self._reserved_threads = int(
                 self._threads > 1 and request_count - previous_count > BUSY_REQUESTS_PER_SECOND * (now - sampled_at)

@@ -84,7 +84,7 @@ class CoreTokenSupport:
     async def resolve_entity_alias(self, alias: str) -> str:
         """Return the entity ID for an alias on the token mount, creating the entity if needed."""
         mount = self._mounts.all()["auth/token/"]
-        return await self._identity.ensure_entity(mount, alias, {}, is_typed=True)
+        return await self._identity.ensure_entity(mount, alias, {}, is_user_input=True)
 
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path."""

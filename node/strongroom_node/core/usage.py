@@ -30,15 +30,15 @@ class NamespaceUsage:
 
     def __init__(
         self,
-        process: ProcessCounters,
+        process_counters: ProcessCounters,
         namespace_id: str,
         open_view: Callable[[str], StorageView],
         mounts: MountTable,
         now: Callable[[], float],
     ) -> None:
         """Create the stores without reading anything. `open_view` returns the namespace's storage below a prefix."""
-        self.process = process
-        self.requests = RequestCounter(process, namespace_id, mounts.all)
+        self.process_counters = process_counters
+        self.requests = RequestCounter(process_counters, namespace_id, mounts.all)
         self.count = self.requests.count
         self.counters = CounterStore(open_view(PREFIX + "requests/"), now)
         # A proxy, so that an evicted namespace is freed without a garbage collection.

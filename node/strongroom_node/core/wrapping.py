@@ -155,11 +155,13 @@ class ResponseWrapper:
         return info
 
     def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
-        info, entry = self.create_token_in(tx, record, WRAPPING)
+        info, entry = self.create_token_in_transaction(tx, record, WRAPPING)
         tx.at(self._cubbyholes).put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
         return info, entry
 
-    def create_token_in(self, tx: Transaction, record: WrapRecord, policy: str) -> tuple[WrapInfo, TokenEntry]:
+    def create_token_in_transaction(
+        self, tx: Transaction, record: WrapRecord, policy: str
+    ) -> tuple[WrapInfo, TokenEntry]:
         """Create a wrapping token without contents. A control group's token survives unwraps before the approval."""
         draft = TokenEntry(
             key="",
@@ -170,7 +172,7 @@ class ResponseWrapper:
             creation_ttl=record.creation_ttl,
             explicit_max_ttl=record.creation_ttl,
         )
-        token, entry = self._tokens.create_in(tx, draft)
+        token, entry = self._tokens.create_in_transaction(tx, draft)
         tx.at(self._cubbyholes).put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
         return _build_wrap_info(token, entry, record), entry
 
@@ -245,7 +247,7 @@ class ResponseWrapper:
         record = cubbyhole_tx.get(f"{entry.key}/wrapinfo")
         if stored_response is None or record is None:
             raise BadRequest(NO_WRAP_INFO_MESSAGE)
-        self._tokens.remove_in(tx, entry.key)
+        self._tokens.remove_in_transaction(tx, entry.key)
         return decode_record(record), _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
 
     # --- JWT format

@@ -23,7 +23,7 @@ CACHED_EVENTS_MAX: Final = 1024
 _READ_BATCH_EVENTS: Final = 16
 
 
-class FeedEnded(Exception):
+class SubscriptionTerminated(Exception):
     """This node cannot continue a subscription, but it or another node can resume it. The message gives the reason."""
 
 
@@ -42,9 +42,9 @@ class EventFeed:
         self.log = log
         self.get_cluster_id = get_cluster_id
         self.generation = 0
-        """Incremented whenever all subscriptions are closed."""
+        """Incremented whenever all subscriptions are terminated."""
         self.tick_count = 0
-        self._end_reason = SEALED
+        self._termination_reason = SEALED
         self._start_recording: Callable[[], Awaitable[None]] | None = None
         """None while subscriptions are rejected."""
         self._next_event_by_position: OrderedDict[str, CachedEvent] = OrderedDict()
@@ -78,7 +78,7 @@ class EventFeed:
     async def wait_for_slice(self, position: str, generation: int, tenant: str, previous_slice_seconds: float) -> float:
         """Wait for a slice after the next event or tick, and return its length in seconds.
 
-        Raises FeedEnded if the subscriptions of `generation` have been closed.
+        Raises SubscriptionTerminated if the subscriptions of `generation` have been terminated.
         """
         self._require_generation(generation)
         waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
@@ -99,7 +99,7 @@ class EventFeed:
 
     def _require_generation(self, generation: int) -> None:
         if generation != self.generation or self._start_recording is None:
-            raise FeedEnded(self._end_reason)
+            raise SubscriptionTerminated(self._termination_reason)
 
     def notify_write(self, _index: int) -> None:
         """Wake the loop and the log's consumers. Called after every batch, so it must be very cheap."""
@@ -107,19 +107,19 @@ class EventFeed:
         if self._waiters:
             self._wakeup.set()
 
-    def end_all(self, reason: str) -> None:
-        """End all subscriptions, and evict the cached events, which a sealed or restored node must not retain."""
+    def terminate_all(self, reason: str) -> None:
+        """Terminate all subscriptions, and evict the cached events, which a sealed or restored node must not retain."""
         self.generation += 1
-        self._end_reason = reason
+        self._termination_reason = reason
         self._next_event_by_position.clear()
         for waiter in self._waiters:
             if not waiter.done():
                 waiter.set_result(0.0)
 
     def close(self) -> None:
-        """End all subscriptions, and reject new ones until `run` starts again."""
+        """Terminate all subscriptions, and reject new ones until `run` starts again."""
         self._start_recording = None
-        self.end_all(SEALED)
+        self.terminate_all(SEALED)
 
     async def run(
         self, get_node_state: Callable[[], NodeState], start_recording: Callable[[], Awaitable[None]]
@@ -142,7 +142,7 @@ class EventFeed:
                     next_tick = loop.time() + TICK_SECONDS
                     self.tick_count += 1
                 if self._waiters and get_node_state().is_read_unavailable:
-                    self.end_all(NO_QUORUM)
+                    self.terminate_all(NO_QUORUM)
                 elif self._idle_waiters:
                     self._queue_idle(is_tick=is_tick)
                 self._slices.grant_slices(iteration_seconds)

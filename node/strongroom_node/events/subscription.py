@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager, ExitStack
 from typing import Final, Protocol
 
 from strongroom_node.events.event import Event
-from strongroom_node.events.feed import CachedEvent, EventFeed, FeedEnded
+from strongroom_node.events.feed import CachedEvent, EventFeed, SubscriptionTerminated
 from strongroom_node.events.formats import encode_json, encode_protobuf
 from strongroom_node.events.log import EventsLost
 from strongroom_node.events.selector import EventSelector
@@ -22,7 +22,7 @@ PING_TICKS: Final = 15
 RETRY_LATER: Final = 1013
 ACCESS_DENIED: Final = 4403
 EVENTS_LOST: Final = 4410
-"""The close codes. Ours are 4000 plus the corresponding HTTP status."""
+"""The close codes. The application-defined ones are 4000 plus the corresponding HTTP status."""
 
 LOST_MESSAGE: Final = "the events after this position are not available; subscribe again, then read the current state"
 
@@ -85,7 +85,7 @@ class Subscription:
             )
         except NamespaceLocked:
             code, reason = RETRY_LATER, LOCKED
-        except FeedEnded as error:
+        except SubscriptionTerminated as error:
             code, reason = RETRY_LATER, str(error)
         except (RequestError, StorageError):
             code, reason = RETRY_LATER, UNREADABLE

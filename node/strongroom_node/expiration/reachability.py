@@ -13,7 +13,7 @@ PROBE_BACKOFF: Final = Backoff(1.0, 60.0)
 class Reachability:
     """The reachability shown by the latest calls. `now` is in Unix seconds."""
 
-    probe_seconds: float = 0.0
+    retry_delay_seconds: float = 0.0
     """The current retry delay; 0 while the system is reachable."""
     probe_at: float = 0.0
     unreachable_since: float = 0.0
@@ -21,7 +21,7 @@ class Reachability:
     @property
     def is_unreachable(self) -> bool:
         """Return whether the system was unreachable at the last call."""
-        return self.probe_seconds > 0
+        return self.retry_delay_seconds > 0
 
     def is_probe_due(self, now: float) -> bool:
         """Return whether the retry delay has passed. A probe too far ahead means that the clock stepped back."""
@@ -29,11 +29,11 @@ class Reachability:
 
     def record_reachable(self) -> None:
         """Record that the system responded, even if with an error."""
-        self.probe_seconds = 0.0
+        self.retry_delay_seconds = 0.0
 
     def record_unreachable(self, now: float) -> None:
         """Record that the system was unreachable, and double the retry delay."""
         if not self.is_unreachable:
             self.unreachable_since = now
-        self.probe_seconds = PROBE_BACKOFF.increase_delay(self.probe_seconds)
-        self.probe_at = now + self.probe_seconds
+        self.retry_delay_seconds = PROBE_BACKOFF.increase_delay(self.retry_delay_seconds)
+        self.probe_at = now + self.retry_delay_seconds

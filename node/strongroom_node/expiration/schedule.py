@@ -56,7 +56,7 @@ class SystemQueue(Reachability):
     """The due leases of one external system, and its reachability. `now` is in Unix seconds."""
 
     queued: dict[str, Lease] = field(default_factory=dict)
-    logged_at: float = 0.0
+    outage_logged_at: float = 0.0
     lag_logged_at: float = 0.0
     cursor: str = ""
     """The last held lease that was loaded from the store.

@@ -242,8 +242,8 @@ class RevocationQueues:
 
     async def _log_outage(self, queue: SystemQueue, lease: Lease, error: Exception | None) -> None:
         now = self._now()
-        if now - queue.logged_at >= LOG_INTERVAL_SECONDS:
-            queue.logged_at = now
+        if now - queue.outage_logged_at >= LOG_INTERVAL_SECONDS:
+            queue.outage_logged_at = now
             _log.warning(
                 "external system unreachable; lease revocation postponed",
                 mount=lease.mount,

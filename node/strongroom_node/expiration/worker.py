@@ -56,7 +56,7 @@ class ExpirationWorker:
         self._index = index
         self._tasks = tasks
         self._now = now
-        self.systems = RevocationQueues(index, leases.revoker, now)
+        self.revocation_queues = RevocationQueues(index, leases.revoker, now)
         self._tidy = LeaseTidy(leases, tokens, index)
         self._wake = asyncio.Event()
         self._sleeps_until = float("-inf")
@@ -108,7 +108,7 @@ class ExpirationWorker:
                 is_busy, rounds = True, rounds + 1
                 with suppress(TimeoutError):
                     async with asyncio.timeout(BUSY_SCAN_INTERVAL_SECONDS):
-                        is_busy = await self.systems.running.join() or await self._tasks.running.join()
+                        is_busy = await self.revocation_queues.running.join() or await self._tasks.running.join()
         finally:
             await self.stop()
 
@@ -119,7 +119,7 @@ class ExpirationWorker:
         return min(
             self._now() + HOLD_RECHECK_SECONDS if has_held_leases else math.inf,
             parse_due_key(first_keys[0])[0] if first_keys else math.inf,
-            self.systems.get_next_probe_time() or math.inf,
+            self.revocation_queues.get_next_probe_time() or math.inf,
             self._tasks.find_next_due(tx) if with_tasks else math.inf,
         )
 
@@ -129,7 +129,7 @@ class ExpirationWorker:
 
     async def stop(self) -> None:
         """Cancel running revocations and tasks. Nothing is lost, because they stay due."""
-        await self.systems.running.stop()
+        await self.revocation_queues.running.stop()
         await self._tasks.running.stop()
 
     def start_tidy(self, kind: str) -> bool:
@@ -148,10 +148,10 @@ class ExpirationWorker:
             if not first_due_key or first_due_key == previous_key:
                 break  # a repeated entry could not even be rescheduled
             previous_key = first_due_key  # the leases of the revoked tokens are now due
-        self.systems.start_workers(include_held=not self._leases.secrets.is_on_hold())
+        self.revocation_queues.start_workers(include_held=not self._leases.secrets.is_on_hold())
         times = (
             next_due_time,
-            self.systems.get_next_probe_time(),
+            self.revocation_queues.get_next_probe_time(),
             await self._tasks.start_due_tasks() if with_tasks else None,
         )
         return min((due_time for due_time in times if due_time is not None), default=None)
@@ -183,7 +183,7 @@ class ExpirationWorker:
                 continue
             if entry is None or not entry.due or build_due_key(entry.due, build_due_name(entry)) != due_entry.key:
                 stale_entries.append(due_entry)
-            elif entry.revoked == "spare":
+            elif entry.revoked == "spare":  # an interrupted `revoke-orphan`, which keeps the children
                 await self._tokens.revoke_orphan(due_entry.token)
             else:
                 expired_entries.append(due_entry)
@@ -205,7 +205,7 @@ class ExpirationWorker:
     async def _queue_due_secrets(self, due_entries: list[DueEntry]) -> None:
         stale_entries, held_leases, corrupt_entries = [], [], []
         for due_entry in due_entries:
-            if self.systems.has_lease(due_entry.lease_id):
+            if self.revocation_queues.has_lease(due_entry.lease_id):
                 continue
             try:
                 lease = self._index.get_lease(due_entry.lease_id)
@@ -215,13 +215,13 @@ class ExpirationWorker:
             if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due_entry.key:
                 stale_entries.append(due_entry)
             elif self._leases.secrets.waits_for_activation(lease) or not (
-                self.systems.try_enqueue(lease) or await self.systems.enqueue_with_wait(lease)
+                self.revocation_queues.try_enqueue(lease) or await self.revocation_queues.enqueue_with_wait(lease)
             ):
                 held_leases.append(lease)
         await self._delete_stale_entries(stale_entries)
         await self._postpone_corrupt_entries(corrupt_entries)
         if held_leases:
-            await self.systems.hold_leases(held_leases)
+            await self.revocation_queues.hold_leases(held_leases)
 
     async def _delete_stale_entries(self, stale_entries: list[DueEntry]) -> None:
         if not stale_entries:

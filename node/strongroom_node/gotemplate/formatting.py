@@ -60,12 +60,12 @@ class _Spec(NamedTuple):
         return "+" if "+" in self.flags and self.verb != "v" else " " if " " in self.flags else ""
 
 
-_PLAIN: Final = _Spec()
+_DEFAULT_SPEC: Final = _Spec()
 
 
 def format_value(value: object) -> str:
     """Format a value as `%v` does."""
-    return value if type(value) is str else _format(value, _PLAIN, 0)
+    return value if type(value) is str else _format(value, _DEFAULT_SPEC, 0)
 
 
 def format_printable(value: object) -> str:
@@ -86,9 +86,9 @@ def sprint(*values: object) -> str:
     return "".join(parts)
 
 
-def sprintf(layout: str, *values: object) -> str:
-    """Format values as Go's `fmt.Sprintf` does. A mistake in the layout is reported in the result."""
-    return _join(_Printer(values).print_layout(layout))
+def sprintf(format_string: str, *values: object) -> str:
+    """Format values as Go's `fmt.Sprintf` does. A mistake in the format string is reported in the result."""
+    return _join(_Printer(values).print_format(format_string))
 
 
 def _join(parts: Iterable[str], separator: str = "") -> str:
@@ -102,7 +102,7 @@ def _join(parts: Iterable[str], separator: str = "") -> str:
 
 
 class _Printer:
-    """Tracks which argument each directive of a layout takes."""
+    """Tracks which argument each directive of a format string takes."""
 
     def __init__(self, values: Sequence[Any]) -> None:
         self._values = values
@@ -110,15 +110,16 @@ class _Printer:
         self._has_indexes = False
         self._has_bad_index = False
 
-    def print_layout(self, layout: str) -> Iterator[str]:
+    def print_format(self, format_string: str) -> Iterator[str]:
         offset = 0
-        for directive in _DIRECTIVE.finditer(layout):
-            yield layout[offset : directive.start()]
+        for directive in _DIRECTIVE.finditer(format_string):
+            yield format_string[offset : directive.start()]
             yield from self._print_directive(directive)
             offset = directive.end()
-        yield layout[offset:]
+        yield format_string[offset:]
         if self._next_index < len(self._values) and not self._has_indexes:
-            yield f"%!(EXTRA {', '.join(_format_typed(value, _PLAIN) for value in self._values[self._next_index :])})"
+            extra_values = self._values[self._next_index :]
+            yield f"%!(EXTRA {', '.join(_format_typed(value, _DEFAULT_SPEC) for value in extra_values)})"
 
     def _print_directive(self, directive: re.Match[str]) -> Iterator[str]:
         self._has_indexes = self._has_bad_index = False

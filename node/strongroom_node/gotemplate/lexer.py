@@ -72,7 +72,7 @@ _TOKEN: Final = re.compile(
 )
 _LENIENT_NUMBER: Final = re.compile(r"(?P<NUMBER>-?[0-9]+)(?=\.[A-Za-z_]|\.(?![0-9])|-)")
 _WORD_CHARACTER: Final = re.compile(r"\w")
-_UNMATCHED: Final = {
+_ERRORS_BY_CHARACTER: Final = {
     "": "unclosed action",
     ":": "expected :=",
     '"': "unterminated quoted string",
@@ -161,7 +161,10 @@ class _Lexer:
         match = (is_lenient and _LENIENT_NUMBER.match(source, start)) or _TOKEN.match(source, start)
         if not match:
             character = source[start : start + 1]
-            message = _UNMATCHED.get(character) or f"unrecognized character in action: {_describe_character(character)}"
+            message = (
+                _ERRORS_BY_CHARACTER.get(character)
+                or f"unrecognized character in action: {_describe_character(character)}"
+            )
             raise _InvalidToken(message, start)
         kind, text, end = Kind[str(match.lastgroup)], match[0], match.end()
         if kind is Kind.NUMBER:

@@ -50,7 +50,7 @@ class Budget:
 
     def spend_on(self, value: object) -> None:
         """Deduct the cost of reading a whole value. Raises FunctionError if it is too large, too deep or cyclic."""
-        self.spend(measure(value) // BYTES_PER_STEP)
+        self.spend(estimate_size(value) // BYTES_PER_STEP)
 
 
 def check_size(size_bytes: int) -> None:
@@ -75,7 +75,7 @@ def replace_matches(pattern: re.Pattern[str], replace: Callable[[re.Match[str]],
     return result.getvalue() + text[offset:] if offset else text
 
 
-def measure(value: object) -> int:
+def estimate_size(value: object) -> int:
     """Estimate the size of a value in bytes once it is printed, counting shared parts each time they occur."""
     size = 0
     level = [value]

@@ -7,10 +7,10 @@ from typing import Final
 from strongroom_node.gotemplate.limits import replace_matches
 from strongroom_node.gotemplate.values import INT_MIN, UINT_MAX, from_bytes, is_invalid_byte, to_bytes
 
-_ESCAPED: Final = dict(zip("abfnrtv\\", "\a\b\f\n\r\t\v\\", strict=True))
-_ESCAPES: Final = {character: f"\\{letter}" for letter, character in _ESCAPED.items()}
+_CHARACTERS_BY_LETTER: Final = dict(zip("abfnrtv\\", "\a\b\f\n\r\t\v\\", strict=True))
+_ESCAPES_BY_CHARACTER: Final = {character: f"\\{letter}" for letter, character in _CHARACTERS_BY_LETTER.items()}
 _ESCAPE: Final = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-3][0-7]{2}|.?)", re.DOTALL)
-_NOT_PLAIN: Final = re.compile(r"[^ !#-&(-\[\]-~]")
+_SPECIAL: Final = re.compile(r"[^ !#-&(-\[\]-~]")
 
 
 def unquote(literal: str) -> str:
@@ -22,9 +22,9 @@ def unquote(literal: str) -> str:
     def unescape(escape: re.Match[str]) -> str:
         code = escape[1]
         if len(code) <= 1:
-            if code != quote_character and code not in _ESCAPED:
+            if code != quote_character and code not in _CHARACTERS_BY_LETTER:
                 raise ValueError("invalid syntax")
-            return _ESCAPED.get(code, quote_character)
+            return _CHARACTERS_BY_LETTER.get(code, quote_character)
         number = int(code, 8) if code[0].isdigit() else int(code[1:], 16)
         if code[0] not in "uU":
             return from_bytes(bytes([number]))
@@ -42,15 +42,15 @@ def quote(text: str, quote_character: str = '"', *, ascii_only: bool = False) ->
         character, code = match[0], ord(match[0])
         if character in "'\"":
             return f"\\{quote_character}" if character == quote_character else character
-        if character in _ESCAPES:
-            return _ESCAPES[character]
+        if character in _ESCAPES_BY_CHARACTER:
+            return _ESCAPES_BY_CHARACTER[character]
         if code < 0x80 or is_invalid_byte(character):
             return f"\\x{code & 0xFF:02x}"
         if character.isprintable() and not ascii_only:
             return character
         return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
-    return quote_character + replace_matches(_NOT_PLAIN, escape, text) + quote_character
+    return quote_character + replace_matches(_SPECIAL, escape, text) + quote_character
 
 
 def parse_character(literal: str) -> int:

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from strongroom_node.gotemplate.errors import FunctionError
-from strongroom_node.gotemplate.times import ELEMENT, MONTHS, WEEKDAYS, Time
+from strongroom_node.gotemplate.times import LAYOUT_ELEMENT, MONTHS, WEEKDAYS, Time
 
 _LENGTH_MAX: Final = 1024
 """Far more than any date has. It bounds the number of matches."""
@@ -45,7 +45,7 @@ def _match_layout(layout: str, text: str) -> dict[str, str]:
     if max(len(layout), len(text)) > _LENGTH_MAX:
         raise ValueError
     patterns, offset = [], 0
-    for element in ELEMENT.finditer(layout):
+    for element in LAYOUT_ELEMENT.finditer(layout):
         patterns += [_build_literal_pattern(layout[offset : element.start()]), _build_pattern(element[0])]
         offset = element.end()
         if element[0] in ("5", "05") and not re.match("[.,][09]", layout[offset:]):

@@ -21,7 +21,7 @@ MONTHS: Final = (
 WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 ZERO_TIME_UNIX_SECONDS: Final = -62_135_596_800
 """Go's zero time, the start of the year 1."""
-ELEMENT: Final = re.compile(
+LAYOUT_ELEMENT: Final = re.compile(
     r"January|Monday|(?:Jan|Mon)(?![a-z])|MST|2006|_2(?!006)|__2|002|0[1-6]|15|[1-5]|PM|pm"
     r"|[-Z]07(?:0000|:00:00|00|:00)?|[.,](?:0++|9++)(?![0-9])"
 )
@@ -78,7 +78,7 @@ class Time(Struct):
                 return self._format_offset(element)
             return elements[element]
 
-        return replace_matches(ELEMENT, format_element, layout)
+        return replace_matches(LAYOUT_ELEMENT, format_element, layout)
 
     def _to_string(self) -> str:
         return self.format("2006-01-02 15:04:05.999999999 -0700 MST")

@@ -49,7 +49,7 @@ class ActiveDuties:
         loop = asyncio.get_running_loop()
         if self._state is LeadershipState.ACTIVE:
             self._first_attempt = loop.create_future()
-        self._tracking_task = loop.create_task(self._track_leadership(), name="activity")
+        self._tracking_task = loop.create_task(self._track_leadership(), name="leadership tracking")
         first_attempt = self._first_attempt
         if first_attempt is not None:
             try:

@@ -53,8 +53,8 @@ class ClusterEvents(Protocol):
         """Seal the node, because it was removed or cannot follow a key change. Called once."""
         ...
 
-    def on_locked_out(self) -> None:
-        """Handle a lockout: the store now has different keys, and the barrier has been sealed."""
+    def on_keys_unavailable(self) -> None:
+        """Handle a store whose keys this node cannot obtain. The barrier has already been sealed."""
         ...
 
     def on_state_replaced(self) -> None:
@@ -252,12 +252,12 @@ class RaftCluster(ClusterComponents):
         self.root_key_distributor.on_store_replaced()
         self._events.on_state_replaced()
 
-    def _lock_out(self, reason: str) -> None:
+    def _seal_for_unavailable_keys(self, reason: str) -> None:
         """Seal the barrier. Auto-unseal or the operators can unseal the new store."""
         self._barrier.seal()
         self._is_unable_to_serve = True
         _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
-        self._events.on_locked_out()
+        self._events.on_keys_unavailable()
 
     def _seal_node(self, reason: str) -> None:
         if not self._is_unable_to_serve:

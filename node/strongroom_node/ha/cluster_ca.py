@@ -121,7 +121,7 @@ class ClusterCAStore:
         """Return the storage record with a new CA added, to be written together with a new root key."""
         return {_PREFIX + _PATH: msgpack.encode(append_ca(self.all, self._generate_ca(), self._now()))}
 
-    async def replace(self) -> None:
+    async def start_rotation(self) -> None:
         """Start a CA rotation now. Call on the active node."""
         added = self._generate_ca()
         with self._view.transaction() as tx:
@@ -136,7 +136,7 @@ class ClusterCAStore:
         `members` holds the record that each member has reported.
         """
         if is_rotation_due(self.all, self._now()):
-            await self.replace()
+            await self.start_rotation()
         cas = self.all
         if len(cas) < 2 or advance_rotation(cas, members, self._now()) == cas:
             return

@@ -87,7 +87,7 @@ class ClusterComponents(ABC):
         self.leader_history = LeaderHistory(now)
         self.leader_history.record(store.log.leader)
         store.log.watch_leader(self.leader_history.record)
-        self.root_key_distributor = RootKeyDistributor(store, self._lock_out)
+        self.root_key_distributor = RootKeyDistributor(store, self._seal_for_unavailable_keys)
         self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.origin, now)
         self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
@@ -114,5 +114,5 @@ class ClusterComponents(ABC):
         """Return this node's status."""
 
     @abstractmethod
-    def _lock_out(self, reason: str) -> None:
+    def _seal_for_unavailable_keys(self, reason: str) -> None:
         """Seal the barrier, because the store has keys that this node cannot obtain."""

@@ -42,8 +42,8 @@ FORWARD_TIMEOUT_SECONDS: Final = 90.0
 INDEX_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the index that its client requires."""
 
-_NEEDS_ACTIVE_NODE: Final = frozenset({Where.USUAL, Where.ACTIVE})
-_OWN: Final = Where.OWN
+_NEEDS_ACTIVE_NODE: Final = frozenset({Where.DEFAULT, Where.ACTIVE})
+_OWN: Final = Where.LOCAL
 _RETRY_SECONDS: Final = 0.05
 _NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
@@ -113,7 +113,7 @@ class Gateway:
         self._forward = forward
         self._active_address = active_address
         self._traces = traces or RequestTraces()
-        self.forwarded = 0
+        self.forwarded_count = 0
         self.unknown_outcomes = 0
 
     @property
@@ -296,7 +296,7 @@ class Gateway:
         if request.operation in READ_OPERATIONS:
             if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
                 return True
-            if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.OWN:
+            if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.LOCAL:
                 return True
             return required_index.should_forward and required_index.index > self._log.applied_index
         return self._select_node(request) in _NEEDS_ACTIVE_NODE
@@ -345,7 +345,7 @@ class Gateway:
             )
         except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
             raise self._record_unknown_outcome() from error
-        request.index = writes[-1].entry
+        request.index = writes[-1].log_index
         return response
 
     def _record_unknown_outcome(self) -> CommitUnknown:
@@ -361,7 +361,7 @@ class Gateway:
 
     async def _send_to_active(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
         reply = await self._forward(header, payload, FORWARD_TIMEOUT_SECONDS)
-        self.forwarded += 1
+        self.forwarded_count += 1
         if REDIRECT_FIELD in reply.header:
             raise RedirectToActive(reply.header[REDIRECT_FIELD])
         try:

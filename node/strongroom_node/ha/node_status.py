@@ -61,7 +61,7 @@ class StatusTracker:
         self._monotonic = monotonic
         self._reports: dict[str, _Report] = {}
         self._samples: deque[tuple[int, float]] = deque(maxlen=SAMPLES_MAX)
-        """Rising log indexes, each with the time at which this node was first seen to have applied it."""
+        """Increasing log indexes, each with the time at which this node was first seen to have applied it."""
 
     def sample_index(self) -> None:
         """Record this node's applied index. Call this once per echo interval."""

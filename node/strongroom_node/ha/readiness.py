@@ -34,7 +34,7 @@ class ProbedLog(Protocol):
         ...
 
     @property
-    def lacks_acknowledged(self) -> bool:
+    def lacks_acknowledged_entries(self) -> bool:
         """Return whether this node has lost entries that it had acknowledged."""
         ...
 
@@ -62,7 +62,7 @@ class ReadinessProbe:
     @property
     def is_failing(self) -> bool:
         """Return whether reads cannot be served or the log lacks acknowledged entries."""
-        return self._is_timed_out or self._log.lacks_acknowledged
+        return self._is_timed_out or self._log.lacks_acknowledged_entries
 
     async def run(self) -> None:
         """Probe repeatedly until cancelled."""

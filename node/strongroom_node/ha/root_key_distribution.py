@@ -42,7 +42,7 @@ ROOT_KEY_KINDS: Final = frozenset({NEXT_ROOT_KEY[KIND], ROOT_KEY_REQUEST[KIND]})
 PEER_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for one member. It either responds immediately or is unreachable."""
 
-SEARCH_TIMEOUT_SECONDS: Final = 30.0
+FETCH_TIMEOUT_SECONDS: Final = 30.0
 """A node that cannot obtain the root key within this time seals itself, so auto-unseal or operators can unseal it."""
 
 _RETRY_SECONDS: Final = 0.25
@@ -64,10 +64,10 @@ class RootKeyDistributor:
         The next leader needs the key and gets it from one of them. If no node had it, the store would be lost.
         """
         own_id, members = self._store.settings.node_id, self._store.log.members
-        successor = self._barrier.keys.export_root_key(root_key)
+        encrypted_key = self._barrier.keys.export_root_key(root_key)
         holders = {own_id}
         for node_id in members.addresses:
-            if node_id != own_id and await self._send_key_message(node_id, NEXT_ROOT_KEY, successor):
+            if node_id != own_id and await self._send_key_message(node_id, NEXT_ROOT_KEY, encrypted_key):
                 holders.add(node_id)
         if 2 * len(holders & set(members.voters)) <= len(members.voters) and self._barrier.is_format_readable(
             KEY_TRANSFER_FORMAT
@@ -110,7 +110,7 @@ class RootKeyDistributor:
         while True:
             await self._key_missing.wait()
             self._key_missing.clear()
-            if self._barrier.keys.is_behind:  # every entry applied during a search signals the same miss
+            if self._barrier.keys.is_behind:  # every entry applied during a fetch signals the same miss
                 await self._fetch_root_key()
 
     async def handle_message(self, request: ForwardedRequest) -> ForwardedResponse:
@@ -130,7 +130,7 @@ class RootKeyDistributor:
         barrier, log, own_id = self._barrier, self._store.log, self._store.settings.node_id
         started_at = time.monotonic()
         while barrier.keys.is_behind:
-            if time.monotonic() - max(started_at, self._received_at) > SEARCH_TIMEOUT_SECONDS:
+            if time.monotonic() - max(started_at, self._received_at) > FETCH_TIMEOUT_SECONDS:
                 self._on_failure("no member provides the current root key")
                 return
             for node_id in sorted(log.members.addresses, key=lambda member: member != log.leader):

@@ -27,7 +27,7 @@ POLICY: Final = (
     "style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; worker-src blob:; form-action 'none'; "
     "frame-ancestors 'none'; base-uri 'none'"
 )
-"""The theme's scripts are not ours. Without `sandbox`, they would share the UI's origin and could read its token."""
+"""The theme has third-party scripts. Without `sandbox`, they would share the UI's origin and could read its token."""
 _HEADERS: Final = {"Access-Control-Allow-Origin": "*"}
 """A sandboxed page has no origin, so it needs this to load the search index. All files are public."""
 

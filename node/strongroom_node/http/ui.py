@@ -91,7 +91,7 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
     if not components.barrier.is_sealed:
         builtin_names = {name.lower(): name for name in headers}
         for name, values in components.settings.read("ui-headers").items():
-            # Browsers enforce every policy in a list, so an operator's policy can only tighten ours.
+            # Browsers enforce every policy in a list, so an operator's policy can only tighten the built-in one.
             builtin_policies = [headers[_CSP_HEADER]] if name.lower() == _CSP_HEADER.lower() else []
             headers[builtin_names.get(name.lower(), name)] = ", ".join([*builtin_policies, *values])
     return _select_response(assets, head, target[0]).with_headers(headers)

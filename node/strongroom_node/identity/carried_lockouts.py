@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.identity.lockout import LockoutTables, User, build_user_key
+from strongroom_node.identity.lockout import LockoutTables, UserKey, build_user_key
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
 
@@ -74,6 +74,6 @@ class CarriedLockouts:
             await tx.commit()
 
 
-def _build_key(namespace_id: str, user: User) -> str:
+def _build_key(namespace_id: str, user: UserKey) -> str:
     """Hash the names, because keys are not encrypted and the alias of an AppRole login is its role ID."""
     return hashlib.sha256(repr((namespace_id, *user)).encode()).hexdigest()

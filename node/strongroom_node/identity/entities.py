@@ -79,7 +79,7 @@ def delete(tx: Transaction, entity: Entity) -> None:
     for alias in entity.aliases:
         _delete_alias_indexes(tx, alias)
     groups.remove_all_memberships(tx, entity.id)
-    for merged_id in entity.merged:
+    for merged_id in entity.merged_ids:
         tx.delete(keys.ENTITY_MERGED + merged_id)
     tx.delete(keys.ENTITY_NAME + keys.encode_name(entity.name))
     tx.delete(keys.ENTITY + entity.id)
@@ -117,11 +117,11 @@ def merge(
         for group_id in groups.list_direct_groups(tx, source.id):
             groups.add_member(tx, group_id, target.id)
         delete(tx, source)
-        merged_ids = (*target.merged, source.id, *source.merged)
-        for source_id in (source.id, *source.merged):
+        merged_ids = (*target.merged_ids, source.id, *source.merged_ids)
+        for source_id in (source.id, *source.merged_ids):
             tx.put(keys.ENTITY_MERGED + source_id, target.id.encode())
         policies = (*target.policies, *(name for name in source.policies if name not in target.policies))
-        target = msgspec.structs.replace(target, aliases=aliases, merged=merged_ids, policies=policies, updated=now)
+        target = msgspec.structs.replace(target, aliases=aliases, merged_ids=merged_ids, policies=policies, updated=now)
     put(tx, before, target)
     return target
 

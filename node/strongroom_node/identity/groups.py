@@ -149,7 +149,7 @@ def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
         _change_size(tx, group_id, 1)
     tx.put(member_key, keys.PRESENT)
     tx.put(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)
-    tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
+    tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
 
 
 def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
@@ -159,7 +159,7 @@ def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
         _change_size(tx, group_id, -1)
     tx.delete(member_key)
     tx.delete(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}")
-    tx.put(keys.ENTITY_JOINED + entity_id, keys.PRESENT)
+    tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
 
 
 def _change_size(tx: Transaction, group_id: str, difference: int) -> None:
@@ -182,7 +182,7 @@ def remove_all_memberships(tx: Transaction, entity_id: str) -> None:
     """Remove all group memberships of an entity that is being deleted."""
     for group_id in list_direct_groups(tx, entity_id):
         remove_member(tx, group_id, entity_id)
-    tx.delete(keys.ENTITY_JOINED + entity_id)
+    tx.delete(keys.ENTITY_MEMBERSHIP_MARKER + entity_id)
 
 
 MemberChange = tuple[str, bool]
@@ -227,7 +227,7 @@ def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
 
     Most entities have never been in a group, which a single key lookup shows.
     """
-    if tx.get(keys.ENTITY_JOINED + entity_id) is None:
+    if tx.get(keys.ENTITY_MEMBERSHIP_MARKER + entity_id) is None:
         return False
     return len(tx.list_page(f"{keys.ENTITY_GROUP}{entity_id}/", limit=GROUPS_MAX)) == GROUPS_MAX
 

@@ -21,7 +21,7 @@ T = TypeVar("T")
 COUNTERS_MAX: Final = 50_000
 LOCKOUTS_MAX: Final = 50_000
 
-User = tuple[str, str]
+UserKey = tuple[str, str]
 """Mount accessor and alias, case-folded and without accents: some auth methods accept all such variants of a name."""
 
 
@@ -37,19 +37,19 @@ class LockoutRule:
     def with_overrides(self, overrides: Mapping[str, Any]) -> "LockoutRule":
         """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
         return LockoutRule(
-            threshold=max(1, int(_read_seconds(overrides, "lockout_threshold", self.threshold))),
-            duration=_read_seconds(overrides, "lockout_duration", self.duration),
-            counter_reset=_read_seconds(overrides, "lockout_counter_reset_duration", self.counter_reset)
+            threshold=max(1, int(_read_positive_number(overrides, "lockout_threshold", self.threshold))),
+            duration=_read_positive_number(overrides, "lockout_duration", self.duration),
+            counter_reset=_read_positive_number(overrides, "lockout_counter_reset_duration", self.counter_reset)
             if "lockout_counter_reset_duration" in overrides
-            else _read_seconds(overrides, "lockout_counter_reset", self.counter_reset),
+            else _read_positive_number(overrides, "lockout_counter_reset", self.counter_reset),
             disabled=_is_true(overrides.get("lockout_disable", overrides.get("disable_lockout", self.disabled))),
         )
 
 
-def resolve_rule(server: Mapping[str, Any], mount: Mount) -> LockoutRule:
+def resolve_rule(server_config: Mapping[str, Any], mount: Mount) -> LockoutRule:
     """Return a mount's lockout settings. Precedence: the mount, the server's block for its type, then "all"."""
     rule = LockoutRule()
-    for overrides in (server.get("all"), server.get(mount.type), mount.config.user_lockout):
+    for overrides in (server_config.get("all"), server_config.get(mount.type), mount.config.user_lockout):
         if overrides:
             rule = rule.with_overrides(overrides)
     return rule
@@ -61,7 +61,7 @@ def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
         return {}
     rule = LockoutRule(threshold=0, duration=0, counter_reset=0).with_overrides(stored)
     return {
-        "user_lockout_threshold": int(_read_seconds(stored, "lockout_threshold", 0)),
+        "user_lockout_threshold": int(_read_positive_number(stored, "lockout_threshold", 0)),
         "user_lockout_duration": int(rule.duration),
         "user_lockout_counter_reset_duration": int(rule.counter_reset),
         "user_lockout_disable": rule.disabled,
@@ -91,15 +91,15 @@ class _UserTable(Generic[T]):
 
     def __init__(self, entries_max: int) -> None:
         self.size, self.entries_max = 0, entries_max
-        self._by_namespace: dict[str, OrderedDict[User, T]] = {}
+        self._by_namespace: dict[str, OrderedDict[UserKey, T]] = {}
 
     def list_namespace_ids(self) -> list[str]:
         return list(self._by_namespace)
 
-    def get_users(self, namespace_id: str) -> Mapping[User, T]:
+    def get_users(self, namespace_id: str) -> Mapping[UserKey, T]:
         return self._by_namespace.get(namespace_id, {})
 
-    def pop(self, namespace_id: str, user: User) -> T | None:
+    def pop(self, namespace_id: str, user: UserKey) -> T | None:
         users = self._by_namespace.get(namespace_id)
         if users is None or user not in users:
             return None
@@ -108,7 +108,7 @@ class _UserTable(Generic[T]):
             del self._by_namespace[namespace_id]
         return users.pop(user)
 
-    def put(self, namespace_id: str, user: User, value: T) -> None:
+    def put(self, namespace_id: str, user: UserKey, value: T) -> None:
         self.pop(namespace_id, user)
         self._by_namespace.setdefault(namespace_id, OrderedDict())[user] = value
         self.size += 1
@@ -120,11 +120,11 @@ class _UserTable(Generic[T]):
 class LockoutTables:
     """The counters and lockouts of all namespaces, which outlive an evicted namespace.
 
-    `server` is the server-wide configuration, keyed by auth method type or by "all".
+    `server_config` is the server-wide configuration, keyed by auth method type or by "all".
     """
 
-    def __init__(self, server: Mapping[str, Any] | None = None) -> None:
-        self.server = server or {}
+    def __init__(self, server_config: Mapping[str, Any] | None = None) -> None:
+        self.server_config = server_config or {}
         self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX)
         self.locked: _UserTable[float] = _UserTable(LOCKOUTS_MAX)
 
@@ -151,17 +151,17 @@ class UserLockout:
         self._namespace_id = namespace_id
 
     @property
-    def server(self) -> Mapping[str, Any]:
+    def server_config(self) -> Mapping[str, Any]:
         """Return the server-wide configuration."""
-        return self._tables.server
+        return self._tables.server_config
 
-    def configure(self, server: Mapping[str, Any]) -> None:
+    def configure(self, server_config: Mapping[str, Any]) -> None:
         """Replace the server-wide configuration."""
-        self._tables.server = server
+        self._tables.server_config = server_config
 
     def get_rule(self, mount: Mount) -> LockoutRule:
         """Return a mount's lockout settings."""
-        return resolve_rule(self.server, mount)
+        return resolve_rule(self.server_config, mount)
 
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
@@ -219,7 +219,7 @@ class UserLockout:
             for user in [user for user in table.get_users(self._namespace_id) if user[0] == accessor]:
                 table.pop(self._namespace_id, user)
 
-    def _lock_user(self, user: User, until: float, now: float) -> None:
+    def _lock_user(self, user: UserKey, until: float, now: float) -> None:
         locked, namespace_id = self._locked, self._namespace_id
         if locked.size >= locked.entries_max:
             for expired_user in [
@@ -229,12 +229,12 @@ class UserLockout:
         locked.put(namespace_id, user, until)
 
 
-def build_user_key(accessor: str, alias: str) -> User:
+def build_user_key(accessor: str, alias: str) -> UserKey:
     """Normalize the alias, so that variants that a directory treats as one name share one failure counter."""
     return accessor, strip_accents(fold_case(alias))
 
 
-def _read_seconds(overrides: Mapping[str, Any], name: str, default: float) -> float:
+def _read_positive_number(overrides: Mapping[str, Any], name: str, default: float) -> float:
     value = overrides.get(name)
     if value is None or isinstance(value, bool) or not isinstance(value, (str, int, float)):
         return default

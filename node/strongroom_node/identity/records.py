@@ -38,7 +38,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     disabled: bool = False
     created: int = 0
     updated: int = 0
-    merged: tuple[str, ...] = ()
+    merged_ids: tuple[str, ...] = msgspec.field(name="merged", default=())
     aliases: tuple[Alias, ...] = ()
     is_imported: bool = False
     policies_as_given: tuple[str, ...] = ()

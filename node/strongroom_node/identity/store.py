@@ -140,7 +140,7 @@ class IdentityStore:
         metadata: Mapping[str, str] | None = None,
         group_aliases: Sequence[str] = (),
         *,
-        is_typed: bool = False,
+        is_user_input: bool = False,
         former_names: Sequence[str] = (),
         custom_metadata: Mapping[str, str] | None = None,
     ) -> str:
@@ -150,10 +150,10 @@ class IdentityStore:
         user. `custom_metadata` is merged into the alias's custom metadata.
 
         Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
-        (`is_typed`) may be in any case. For any other name, raises PermissionDenied if the auth method previously
+        (`is_user_input`) may be in any case. For any other name, raises PermissionDenied if the auth method previously
         reported it in a different case.
         """
-        new_metadata, spelling = dict(metadata or {}) or None, "" if is_typed else alias_name
+        new_metadata, spelling = dict(metadata or {}) or None, "" if is_user_input else alias_name
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
         alias = None if existing is None else existing.get_alias(mount.accessor)
         is_alias_unchanged = alias is not None and alias == _apply_login_to_alias(
@@ -373,7 +373,7 @@ class IdentityStore:
         if cached is not None and cached.generation == self._generation:
             return cached.resolved
         entity = self.get_entity(entity_id)
-        membership_index = 0 if entity is None else self.view.index_of(keys.ENTITY_JOINED + entity.id)
+        membership_index = 0 if entity is None else self.view.index_of(keys.ENTITY_MEMBERSHIP_MARKER + entity.id)
         if cached is None or cached.entity is not entity or cached.membership_index != membership_index:
             cached = _CacheEntry(
                 entity, membership_index, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity)
@@ -402,7 +402,7 @@ class IdentityStore:
             groups=tuple(map(_build_group_context, entity_groups)),
         )
         tokens_valid_from = entity.created // MICROSECONDS if entity.is_imported else 0
-        return ResolvedEntity(not entity.disabled, tuple(policies), context, entity.merged, tokens_valid_from)
+        return ResolvedEntity(not entity.disabled, tuple(policies), context, entity.merged_ids, tokens_valid_from)
 
 
 def list_guest_group_ids(view: StorageView, guest: ResolvedEntity) -> list[str]:

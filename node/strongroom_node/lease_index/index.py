@@ -90,7 +90,7 @@ class LeaseIndex:
     """Reads and writes the indexes. Write methods join the caller's transaction, whatever its view."""
 
     def __init__(self, scope: Scope, pacer: Pacer | None = None) -> None:
-        """Create the index without reading anything. Namespaces that share a `pacer` take turns."""
+        """Create the index without reading anything. A shared `pacer` limits the work of all namespaces together."""
         self.view = scope.view("lease/")
         self.pacer = pacer or Pacer()
         self._listener: Callable[[float], None] | None = None
@@ -117,7 +117,7 @@ class LeaseIndex:
     def evict_cached(self, leases: Iterable[Lease]) -> None:
         """Evict leases from the cache."""
         for lease in leases:
-            self.view.forget("id/" + lease.id)
+            self.view.evict("id/" + lease.id)
 
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""

@@ -91,10 +91,10 @@ class Boundary:
         request.resolved_namespace = lineage.namespace
         runtime = self._tree.open(lineage.namespace.id)
         route = runtime.components.router.find(request.path)
-        if runtime.guard is None:
+        if runtime.admission is None:
             return await runtime.pipeline.handle(request, route)
-        runtime.guard.lineage = lineage
-        runtime.users += 1
+        runtime.admission.lineage = lineage
+        runtime.reference_count += 1
         request_reset = CURRENT_REQUEST.set(request)
         namespace_reset = CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
         try:
@@ -165,7 +165,7 @@ class Boundary:
     def select_node(self, request: Request) -> Where:
         """Return which node should handle a request."""
         route, path = self.find_route(request)
-        return Where.USUAL if route is None else route.select_node(path, request.operation)
+        return Where.DEFAULT if route is None else route.select_node(path, request.operation)
 
     def is_replayable(self, request: Request) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""

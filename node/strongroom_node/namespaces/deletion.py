@@ -80,7 +80,7 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
                 or _delete_tokens(tree, components, tx)
                 or tx.delete_tree("", BATCH_KEYS)
             ):
-                tree.ledger.close(tx, record)
+                tree.ledger.delete_entry(tx, record)
                 tree.store.delete(tx, record)
                 is_purged = True
         commits.add(tx)

@@ -159,7 +159,7 @@ class Descendants:
             record = self._store.get_child(self._namespace.id, name, tx)
             is_new = record is None
             record = replace(
-                self._draft_child(tx, name) if record is None else _require_live(record),
+                self._build_child_record(tx, name) if record is None else _require_live(record),
                 custom_metadata=custom_metadata,
             )
             self._store.put(tx, record)
@@ -170,7 +170,7 @@ class Descendants:
             _log.info("namespace created", path=record.path, id=record.id)
         return record
 
-    def _draft_child(self, tx: Transaction, name: str) -> NamespaceRecord:
+    def _build_child_record(self, tx: Transaction, name: str) -> NamespaceRecord:
         if not self._tree.node.barrier.is_format_readable(REQUIRED_FORMAT):
             raise BadRequest(
                 f"namespaces need storage format {REQUIRED_FORMAT}, which not all nodes of this cluster support yet: "
@@ -182,7 +182,7 @@ class Descendants:
             own_record = self._store.get(self._namespace.id, tx)
             if own_record is None or own_record.tainted:
                 raise build_not_found_error()
-        self._tree.open(self._namespace.id).components.mounts.require_free_in(tx, name + "/")
+        self._tree.open(self._namespace.id).components.mounts.require_free_in_transaction(tx, name + "/")
         namespace_id = random_base62(ID_CHARACTERS)
         while self._store.get(namespace_id, tx) is not None:
             namespace_id = random_base62(ID_CHARACTERS)
@@ -195,11 +195,11 @@ class Descendants:
         now = self._tree.node.now
         mounts = MountTable(scope, self._tree.root.components.mounts.default_limits)
         for mount in build_default_mounts(now()):
-            mounts.put_in(tx, mount)
-        PolicyStore(scope, now).put_in(tx, "default", DEFAULT_TEXT)
+            mounts.put_in_transaction(tx, mount)
+        PolicyStore(scope, now).put_in_transaction(tx, "default", DEFAULT_TEXT)
         tx.at(scope.view("token/")).put("salt", generate_salt())
 
-    async def change(self, path: str, apply: Callable[[NamespaceRecord], NamespaceRecord]) -> NamespaceRecord:
+    async def update_record(self, path: str, apply: Callable[[NamespaceRecord], NamespaceRecord]) -> NamespaceRecord:
         """Change the record of a descendant, or with an empty path of this namespace. Raises BadRequest."""
         with self._store.transaction() as tx:
             record = apply(_require_live(self._require_record(tx, path)))
@@ -234,7 +234,7 @@ class Descendants:
                 raise BadRequest(f'cannot lock namespace "{record.path}": is already locked')
             return replace(record, lock=NamespaceLock(hash_unlock_key(key), depth))
 
-        _log.info("namespace locked", path=(await self.change(path, set_lock)).path)
+        _log.info("namespace locked", path=(await self.update_record(path, set_lock)).path)
         return key
 
     async def unlock(self, path: str, key: str, sudo_depth: int | None) -> None:
@@ -249,7 +249,7 @@ class Descendants:
                 raise BadRequest("provide unlock_key, or use sudo from the namespace that set the lock or an ancestor")
             return replace(record, lock=None)
 
-        _log.info("namespace unlocked", path=(await self.change(path, remove_lock)).path)
+        _log.info("namespace unlocked", path=(await self.update_record(path, remove_lock)).path)
 
     # --- deleting
 

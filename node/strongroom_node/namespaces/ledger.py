@@ -116,7 +116,7 @@ class Ledger:
             return
         entries = tx.at(self._entries)
         entry = entries.get_checked(record.id, decode_entry)
-        if entry is None or record.tainted:  # built-in mounts are not counted; `close` subtracts the others
+        if entry is None or record.tainted:  # built-in mounts are not counted; `delete_entry` subtracts the others
             change = replace(change, mounts=0)
         core_keys = [key.encode() for key, _, _ in changes if not key.startswith(_ENGINE_DATA_PREFIX)]
         if core_keys and not record.tainted:
@@ -214,7 +214,7 @@ class Ledger:
         """Delete an entry of the due index whose namespace does not exist."""
         tx.at(self._due_index).delete(work.key)
 
-    def close(self, tx: Transaction, record: NamespaceRecord) -> None:
+    def delete_entry(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete the entry of an emptied namespace, and subtract its remaining usage from its ancestors."""
         entries = tx.at(self._entries)
         entry = self.get(record.id, tx)

@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.sdk.errors import BadRequest
 
 ID_CHARACTERS: Final = 6
-"""As in Vault. An ID is no secret, and creation retries one that is taken."""
+"""As in Vault. An ID is not secret, and creation retries one that is taken."""
 
 NAME_CHARACTERS_MAX: Final = 64
 

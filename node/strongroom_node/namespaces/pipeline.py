@@ -21,7 +21,7 @@ from strongroom_node.sdk.response import Response
 UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
 
 
-class TenantGuard:
+class TenantAdmission:
     """The lock and the rate limits of one namespace. The boundary updates `lineage` before each request."""
 
     def __init__(self, node: NodeServices, lineage: Lineage) -> None:
@@ -55,12 +55,12 @@ class TenantPipeline(Pipeline):
         components: Components,
         logins: LoginProcessor,
         boundary: NamespaceBoundary,
-        guard: TenantGuard,
+        admission: TenantAdmission,
         root_router: Router,
     ) -> None:
         super().__init__(node, components, logins, boundary)
-        self._guard = guard
-        self._check_quotas = guard.check_quotas
+        self._admission = admission
+        self._check_quotas = admission.check_quotas
         self._root_router = root_router
 
     def _admit(self, request: Request, route: Route | None) -> None:
@@ -68,7 +68,7 @@ class TenantPipeline(Pipeline):
 
         The namespace's `sys/` has no such paths in the first place; this only explains their absence.
         """
-        lineage = self._guard.lineage
+        lineage = self._admission.lineage
         if lineage.locked_path and (request.path != UNLOCK_PATH or lineage.locked_path != lineage.namespace.path):
             raise build_locked_error(lineage)
         if route is not None and route.mount.type == "system":

@@ -1,7 +1,7 @@
 """Runs the scheduled work of all namespaces other than root, on the active node.
 
 A visit opens one namespace, runs its due work, and stores the next due time. An idle namespace is never opened. Visits
-run concurrently and share the pacer of all lease work, so a tenant with many due leases takes only its turn.
+run concurrently and share the pacer of all lease work, so a tenant with many due leases gets only its share.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Sends all synced secrets again after a restore, because the clouds may hold values that the snapshot does not."""
+"""Sends all synced secrets again after a restore, because destinations may hold values that the snapshot lacks."""
 
 from typing import TYPE_CHECKING, Final
 

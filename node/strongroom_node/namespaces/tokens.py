@@ -13,7 +13,7 @@ from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import decode_entry, encode_entry, is_alive
-from strongroom_node.tokens.revocation import OpenTree
+from strongroom_node.tokens.revocation import FindTree
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -38,10 +38,10 @@ class TenantTokenStore(TokenStore):
         index: LeaseIndex,
         now: Callable[[], float],
         namespace: Namespace,
-        open_tree: OpenTree,
+        find_tree: FindTree,
         ancestors: Sequence[StorageView],
     ) -> None:
-        super().__init__(scope, index, now, namespace, open_tree)
+        super().__init__(scope, index, now, namespace, find_tree)
         self._ancestors = ancestors
         self._lineage = (*ancestors, self._view)
 

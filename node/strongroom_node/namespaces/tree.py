@@ -14,7 +14,7 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.namespaces.boundary import Boundary
 from strongroom_node.namespaces.ledger import Ledger
 from strongroom_node.namespaces.links import TreeLinks
-from strongroom_node.namespaces.pipeline import TenantGuard, TenantPipeline
+from strongroom_node.namespaces.pipeline import TenantAdmission, TenantPipeline
 from strongroom_node.namespaces.scheduler import NamespaceScheduler
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, NamespaceStore, build_not_found_error
 from strongroom_node.sdk.engine import EngineType
@@ -26,7 +26,7 @@ OPEN_NAMESPACES_MAX: Final = 1024
 
 
 class NamespaceRuntime:
-    """One open namespace: its components, and the objects that work on them. It stays open while it has `users`."""
+    """One open namespace: its components, and the objects that work on them. It stays open while it is in use."""
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         node = tree.node
@@ -38,25 +38,27 @@ class NamespaceRuntime:
         self.periodic = PeriodicRunner(
             components.mounts, components.router.get_route, is_on_hold=components.hold.is_held
         )
-        self.guard = None if components.namespace.is_root else TenantGuard(node, lineage)
+        self.admission = None if components.namespace.is_root else TenantAdmission(node, lineage)
         self.pipeline = (
             Pipeline(node, components, self.logins, tree.boundary)
-            if self.guard is None
-            else TenantPipeline(node, components, self.logins, tree.boundary, self.guard, tree.root.components.router)
+            if self.admission is None
+            else TenantPipeline(
+                node, components, self.logins, tree.boundary, self.admission, tree.root.components.router
+            )
         )
-        self.users = 0
+        self.reference_count = 0
         self._is_evicted = False
 
     def release(self) -> None:
-        """Decrement the reference count `users`. An evicted namespace is closed when it reaches 0."""
-        self.users -= 1
+        """Decrement the reference count. An evicted namespace is closed when it reaches 0."""
+        self.reference_count -= 1
         if self._is_evicted:
             self.evict()
 
     def evict(self) -> None:
-        """Close the engines now, and the rest once there are no users. The stores remain usable."""
+        """Close the engines now, and the rest once it is no longer in use. The stores remain usable."""
         self._is_evicted = True
-        if self.users:
+        if self.reference_count:
             self.components.router.close_engines()
         else:
             self.components.router.start_closing()
@@ -73,7 +75,7 @@ class NamespaceTree:
         self.store = NamespaceStore(node.barrier)
         self.ledger = Ledger(node.barrier, self.store, node.now)
         node.barrier.add_tenant_write_hook(self.ledger.record_write)
-        node.barrier.checked.add_tenant_shares(self.store.find_tenant)
+        node.barrier.record_cache.add_tenant_shares(self.store.find_tenant)
         self.boundary = Boundary(self)
         self.scheduler = NamespaceScheduler(self)
         self.root = NamespaceRuntime(self, ROOT_LINEAGE)
@@ -120,7 +122,7 @@ class NamespaceTree:
     def keep_open(self, namespace_id: str) -> Iterator[NamespaceRuntime]:
         """Open a namespace, and protect it from eviction during the block. Raises NotFound or Sealed."""
         runtime = self.open(namespace_id)
-        runtime.users += 1
+        runtime.reference_count += 1
         try:
             yield runtime
         finally:
@@ -132,7 +134,7 @@ class NamespaceTree:
             if len(self._open_runtimes) < self.open_max:
                 return
             namespace_id, runtime = next(iter(self._open_runtimes.items()))
-            if runtime.users:
+            if runtime.reference_count:
                 self._open_runtimes.move_to_end(namespace_id)
             else:
                 self.evict(namespace_id)

@@ -18,7 +18,7 @@ from strongroom_node.plugin_host.messages import (
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
 from strongroom_node.version import VAULT_VERSION
 
-_ZERO_RESULTS: Final = (
+_METHODS_WITH_EMPTY_REPLY: Final = (
     "/pb.SystemView/CachingDisabled",
     "/pb.SystemView/MlockEnabled",
     "/pb.SystemView/ReplicationState",
@@ -41,7 +41,7 @@ def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any],
 def build_node_callbacks(describe_cluster: Callable[[], tuple[str, str]]) -> Callbacks:
     """Return the callbacks that need no mount."""
     return {
-        **dict.fromkeys(_ZERO_RESULTS, reply_with(Empty)),
+        **dict.fromkeys(_METHODS_WITH_EMPTY_REPLY, reply_with(Empty)),
         "/pb.SystemView/PluginEnv": reply_with(lambda: PluginEnvReply(TextMessage(VAULT_VERSION))),
         "/pb.SystemView/ClusterInfo": reply_with(lambda: ClusterInfoReply(*describe_cluster())),
     }

@@ -22,7 +22,7 @@ _log = structlog.get_logger("plugin")
 
 
 def parse_log_line(line: bytes) -> tuple[str, str]:
-    """Return the level and the text of a line. The fields of a JSON line become text, so that none replaces ours."""
+    """Return a line's level and text. The fields of a JSON line become text, so that none overrides the node's."""
     with suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         record = msgspec.json.decode(line, type=dict[str, object])
         fields = (f"{name}={value}" for name, value in record.items() if not name.startswith("@"))

@@ -164,7 +164,9 @@ class PluginProcess:
 
     # --- calls
 
-    async def call(self, method: str, message: object, reply_type: type[T], multiplex_id: str, seconds: float) -> T:
+    async def call(
+        self, method: str, message: object, reply_type: type[T], multiplex_id: str, timeout_seconds: float
+    ) -> T:
         """Call a method with a timeout. Raises PluginUnavailable, PluginFailed or PluginCallRejected."""
         name = self.binary.name
         if self._channel is None or not self.is_running:
@@ -173,11 +175,11 @@ class PluginProcess:
             raise PluginUnavailable(name, f"{CALLS_MAX} calls are already in flight")
         self._call_count += 1
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout_seconds):
                 return await self._channel.call(method, message, reply_type, multiplex_id)
         except TimeoutError:
             self._start_health_check(self._channel)
-            raise PluginFailed(name, f"the process did not respond within {seconds:g} s") from None
+            raise PluginFailed(name, f"the process did not respond within {timeout_seconds:g} s") from None
         except PluginFailed:
             if (health_check := self._start_health_check(self._channel)) is not None:
                 await asyncio.wait([health_check])  # so that the next request finds a dead process replaced

@@ -220,7 +220,7 @@ def _render_patterns(
                 pattern = render_with_placeholders(rule.path, identity)
                 if pattern is not None and rule.has_conditions:
                     reason = "a value in the templated path contains a special character"
-                    yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced=reason)
+                    yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced_reason=reason)
                     continue
             yield policy.name, pattern, rule
 

@@ -156,7 +156,7 @@ def _deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> PathRule:
     If the rule were merely dropped, another policy or a broader pattern would grant the access without the condition.
     """
     warnings.append(f"path {_quote_string(rule.path)}: {reason}, so this rule denies all access")
-    return PathRule(rule.path, capability.DENY, expires_at=rule.expires_at, line=rule.line, unenforced=reason)
+    return PathRule(rule.path, capability.DENY, expires_at=rule.expires_at, line=rule.line, unenforced_reason=reason)
 
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:

@@ -59,7 +59,7 @@ class PathRule:
     """Unix time at which the rule expires; 0 for never."""
     line: int = field(default=0, compare=False)
     """The line of the policy on which the block starts."""
-    unenforced: str = ""
+    unenforced_reason: str = ""
     """The reason why a condition such as `control_group` cannot be enforced. If set, the rule is a deny rule."""
     control_group: ControlGroup | None = None
     mfa_methods: tuple[str, ...] = ()

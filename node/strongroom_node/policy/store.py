@@ -124,10 +124,10 @@ class PolicyStore:
 
     async def _put_policy(self, name: str, text: str) -> None:
         with self._view.transaction() as tx:
-            self.put_in(tx, name, text)
+            self.put_in_transaction(tx, name, text)
         await tx.commit()
 
-    def put_in(self, tx: Transaction, name: str, text: str) -> None:
+    def put_in_transaction(self, tx: Transaction, name: str, text: str) -> None:
         """Store a valid policy in the caller's transaction."""
         tx.at(self._view).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
 
@@ -165,10 +165,10 @@ class PolicyStore:
     async def write_password_policy(self, name: str, text: str, entropy_source: str = "") -> None:
         """Create or replace a password policy. Raises BadRequest."""
         with self._passwords.transaction() as tx:
-            self.put_password_policy_in(tx, name, text, entropy_source)
+            self.put_password_policy_in_transaction(tx, name, text, entropy_source)
         await tx.commit()
 
-    def put_password_policy_in(self, tx: Transaction, name: str, text: str, entropy_source: str) -> None:
+    def put_password_policy_in_transaction(self, tx: Transaction, name: str, text: str, entropy_source: str) -> None:
         """Validate a password policy, and store it in the caller's transaction. Raises BadRequest."""
         if not name:
             raise BadRequest(format_multierror("missing policy name"))

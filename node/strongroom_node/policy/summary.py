@@ -46,8 +46,8 @@ def summarize(explanation: Explanation) -> str:
     if reason is Reason.GRANTED:
         return f"Allowed by {source}."
     causes = ['the rule has "deny", which no other rule for the same pattern can override']
-    if explanation.rules and all(rule.unenforced for _, _, rule in explanation.rules):
-        causes = [f"{explanation.rules[0][2].unenforced}, so the rule denies all access"]
+    if explanation.rules and all(rule.unenforced_reason for _, _, rule in explanation.rules):
+        causes = [f"{explanation.rules[0][2].unenforced_reason}, so the rule denies all access"]
     elif reason is not Reason.EXPLICIT_DENY:
         missing = " and ".join(f'"{name}"' for name in _list_capability_names(explanation.missing_capabilities))
         causes = [f"the rule lacks {missing}"] if missing else []

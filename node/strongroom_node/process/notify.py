@@ -15,7 +15,7 @@ STOPPING: Final = "STOPPING=1"
 _VARIABLE: Final = "NOTIFY_SOCKET"
 
 
-def reloading() -> str:
+def build_reloading_message() -> str:
     """Return the message that starts a reload. systemd pairs it with the next `READY` by its microsecond timestamp."""
     return f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}"
 

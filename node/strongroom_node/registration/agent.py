@@ -36,16 +36,16 @@ class ConsulAgent:
         encoded = b"" if body is None else msgspec.json.encode(body)
         return (await self.send_request("PUT", path, encoded, REQUEST_TIMEOUT_SECONDS)).body
 
-    async def get(self, path: str, seconds: float = 0.0) -> bytes:
-        """Send a GET and return the response body. `seconds` extends the timeout. Raises ConsulRequestFailed."""
-        return (await self.send_request("GET", path, None, REQUEST_TIMEOUT_SECONDS + seconds)).body
+    async def get(self, path: str, wait_seconds: float = 0.0) -> bytes:
+        """Send a GET and return the response body. `wait_seconds` extends the timeout. Raises ConsulRequestFailed."""
+        return (await self.send_request("GET", path, None, REQUEST_TIMEOUT_SECONDS + wait_seconds)).body
 
     async def send_request(
         self,
         method: str,
         path: str,
         body: bytes | None,
-        seconds: float,
+        timeout_seconds: float,
         *,
         client: web.WebClient | None = None,
         bytes_max: int = web.RESPONSE_BYTES_MAX,
@@ -61,11 +61,11 @@ class ConsulAgent:
                 headers=headers,
                 body=body,
                 tls=self.tls,
-                seconds=seconds,
+                seconds=timeout_seconds,
                 bytes_max=bytes_max,
                 unix_socket=self.unix_socket,
             )
-        except web.WebFailed as error:
+        except web.WebRequestFailed as error:
             raise ConsulRequestFailed(f"{address} is unreachable: {error}") from error
         if response.status != 200:
             reason = response.body[:200].decode(errors="replace").strip()

@@ -28,8 +28,8 @@ class ConsulRegistration:
         self._service = service
         self._tags = tags
         self._check_seconds = check_seconds
-        self._check = f"{service['ID']}:vault-sealed-check"
-        self._registered: list[str] | None = None
+        self._check_id = f"{service['ID']}:vault-sealed-check"
+        self._registered_tags: list[str] | None = None
 
     async def publish(self, state: ServiceState) -> None:
         """Register the service if its tags changed, and update its check. Raises PublishFailed."""
@@ -37,18 +37,18 @@ class ConsulRegistration:
         if state.is_initialized:
             tags.append("initialized")
         status, output = ("critical", "Vault Sealed") if state.is_sealed else ("passing", "Vault Unsealed")
-        check = {"CheckID": self._check, "Name": "Vault Sealed Status", "TTL": f"{self._check_seconds:g}s"}
+        check = {"CheckID": self._check_id, "Name": "Vault Sealed Status", "TTL": f"{self._check_seconds:g}s"}
         try:
-            if tags != self._registered:
+            if tags != self._registered_tags:
                 body = {**self._service, "Tags": tags, "Check": {**check, "Status": status}}
                 await self._agent.put("agent/service/register?replace-existing-checks=true", body)
-                self._registered = tags
-            await self._agent.put(f"agent/check/update/{quote(self._check)}", {"Status": status, "Output": output})
+                self._registered_tags = tags
+            await self._agent.put(f"agent/check/update/{quote(self._check_id)}", {"Status": status, "Output": output})
         except ConsulRequestFailed as error:
-            self._registered = None  # a restarted agent may have lost the registration
+            self._registered_tags = None  # a restarted agent may have lost the registration
             raise PublishFailed(str(error)) from error
 
-    async def withdraw(self) -> None:
+    async def deregister(self) -> None:
         """Deregister the service. Raises PublishFailed."""
         try:
             await self._agent.put(f"agent/service/deregister/{quote(self._service['ID'])}")
@@ -56,7 +56,9 @@ class ConsulRegistration:
             raise PublishFailed(str(error)) from error
 
 
-def make(settings: Mapping[str, Any], endpoint: ServiceEndpoint, environ: Mapping[str, str]) -> ConsulRegistration:
+def create_registration(
+    settings: Mapping[str, Any], endpoint: ServiceEndpoint, environ: Mapping[str, str]
+) -> ConsulRegistration:
     """Create the registration from its stanza. Raises ValueError."""
     name = settings.get("service") or "vault"
     service = {

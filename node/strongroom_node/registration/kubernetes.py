@@ -42,7 +42,7 @@ class KubernetesRegistration:
             }
         )
 
-    async def withdraw(self) -> None:
+    async def deregister(self) -> None:
         """Label the pod as sealed and not active, so that Services stop routing to it. Raises PublishFailed."""
         await self._patch_labels({"vault-active": False, "vault-sealed": True})
 
@@ -61,7 +61,7 @@ class KubernetesRegistration:
             response = await web.send_request(
                 "PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls
             )
-        except web.WebFailed as error:
+        except web.WebRequestFailed as error:
             raise PublishFailed(f"the Kubernetes API is unreachable: {error}") from error
         if response.status == 403:
             raise PublishFailed(
@@ -71,7 +71,7 @@ class KubernetesRegistration:
             raise PublishFailed(f"the Kubernetes API responded with status {response.status}")
 
 
-def make(
+def create_registration(
     settings: Mapping[str, Any],
     endpoint: ServiceEndpoint,
     environ: Mapping[str, str],

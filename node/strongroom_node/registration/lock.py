@@ -69,15 +69,15 @@ class ConsulLock:
         key: str,
         holder: str,
         is_leading: Callable[[], bool],
-        seconds: float = SESSION_TTL_SECONDS,
+        session_ttl_seconds: float = SESSION_TTL_SECONDS,
     ) -> None:
-        """Initialize the lock. `holder` is stored in the key for operators to see; `seconds` is the session TTL."""
+        """Initialize the lock. `holder` is stored in the key for operators to see."""
         self.is_held = False
         self._agent = agent
         self._key = f"kv/{quote(key)}"
         self._holder = holder
         self._is_leading = is_leading
-        self._seconds = seconds
+        self._session_ttl_seconds = session_ttl_seconds
         self._session = ""
         self._task: asyncio.Task[None] | None = None
 
@@ -102,9 +102,8 @@ class ConsulLock:
                     is_failing = False
                 except ConsulRequestFailed as error:
                     self.is_held = False
-                    if (
-                        error.status
-                    ):  # rejected, usually because the session expired; a surviving session would keep the lock
+                    # Rejected, usually because the session expired. A surviving session would keep the lock.
+                    if error.status:
                         await self._destroy_session()
                     if not is_failing:
                         _log.warning("cannot acquire the consul lock", reason=str(error))
@@ -121,7 +120,7 @@ class ConsulLock:
         if not self._session:
             session_settings = {
                 "Name": "strongroom",
-                "TTL": f"{self._seconds:g}s",
+                "TTL": f"{self._session_ttl_seconds:g}s",
                 "LockDelay": "1ms",
                 "Behavior": "release",
             }
@@ -138,8 +137,8 @@ class ConsulLock:
         """Wait until the lock changes or this node's session is due for renewal, then renew the session."""
         lock_entry = next(iter(_decode_response(await self._agent.get(self._key), list[_Key])), _Key())
         if lock_entry.session:
-            seconds = self._seconds / 3
-            await self._agent.get(f"{self._key}?index={lock_entry.index}&wait={seconds:g}s", seconds)
+            wait_seconds = self._session_ttl_seconds / 3
+            await self._agent.get(f"{self._key}?index={lock_entry.index}&wait={wait_seconds:g}s", wait_seconds)
         else:
             await asyncio.sleep(POLL_INTERVAL_SECONDS)  # the lock delay after an expired session
         await self._renew_session()
@@ -152,7 +151,7 @@ class ConsulLock:
         while not should_release_lock(clock() - started_at, was_leader=was_leader, is_leading=self._is_leading()):
             was_leader = was_leader or self._is_leading()
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
-            if clock() - renewed_at >= self._seconds / 3:
+            if clock() - renewed_at >= self._session_ttl_seconds / 3:
                 await self._renew_session()
                 renewed_at = clock()
         self.is_held = False

@@ -45,7 +45,7 @@ class StatePublisher:
         finally:
             with suppress(PublishFailed, TimeoutError):
                 async with asyncio.timeout(DEREGISTER_TIMEOUT_SECONDS):
-                    await self._registration.withdraw()
+                    await self._registration.deregister()
 
     async def _publish(self, state: ServiceState) -> bool:
         """Publish the state and return whether that succeeded. Only the first of consecutive failures is logged."""

@@ -43,7 +43,7 @@ class ServiceRegistration(Protocol):
         """Publish the node's state. Raises PublishFailed."""
         ...
 
-    async def withdraw(self) -> None:
+    async def deregister(self) -> None:
         """Deregister the node at shutdown. Raises PublishFailed."""
         ...
 
@@ -52,5 +52,5 @@ def create_registration(
     kind: str, settings: Mapping[str, Any], endpoint: ServiceEndpoint, environ: Mapping[str, str]
 ) -> ServiceRegistration:
     """Create a registration from its stanza. Raises ValueError for invalid settings."""
-    registration: ServiceRegistration = import_module(BUILTIN[kind]).make(settings, endpoint, environ)
+    registration: ServiceRegistration = import_module(BUILTIN[kind]).create_registration(settings, endpoint, environ)
     return registration

@@ -48,7 +48,7 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def archives(self) -> SnapshotServices | None:
+    def snapshot_services(self) -> SnapshotServices | None:
         """Return the snapshot components, or None if the storage is backed up by copying its files."""
         ...
 
@@ -144,7 +144,7 @@ class StandaloneBackend:
     node_id = ""
     gateway = None
     peers = None
-    archives = None
+    snapshot_services = None
     drill_cluster = None
     joiner = None
     is_removed = are_reads_failing = False

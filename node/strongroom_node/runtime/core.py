@@ -105,7 +105,7 @@ class Core:
         self.drills = (
             None if drill_cluster is None else Drills(drill_cluster, self.mount_manager, components.mounts.get, now)
         )
-        self.activity = ActiveDuties(store.log, self._start_duties, self._stop_duties)
+        self.active_duties = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
         self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
         self._is_awaiting_init = False
@@ -227,7 +227,7 @@ class Core:
         for name, loop in self.cluster.get_unsealed_loops().items():
             self.background.start(name, loop)
         await self.replication.query_other_sites()
-        await self.activity.start()
+        await self.active_duties.start()
         self.background.start("site lag", self.replication.track_lag)
         self.audit_manager.start_delivery()
         self.background.start("watch", partial(self.components.watchers.run, self._get_watch_state))
@@ -249,7 +249,7 @@ class Core:
         await self._stop_drill()
         await self.audit_manager.prepare_for_seal()
         await self.background.stop()
-        await self.activity.stop()
+        await self.active_duties.stop()
         await self.cluster.leave()
         await self.replication.close()
         await self.namespaces.close()
@@ -271,7 +271,7 @@ class Core:
         await self.cluster.on_became_active()
         await self.replication.on_became_active()
         if self.replication.store.state.is_secondary:
-            self._resend_until = math.inf  # a promotion may lose changes that the clouds already have
+            self._resend_until = math.inf  # a promotion may lose changes that the sync destinations already have
         else:
             await self._start_primary_duties()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
@@ -311,7 +311,7 @@ class Core:
 
     async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
-        self.components.watchers.end_all(DEPOSED)
+        self.components.watchers.terminate_all(DEPOSED)
         await self.duties.stop()
         self.replication.on_duties_stopped()
         self.namespaces.close_engines()
@@ -356,9 +356,9 @@ class Core:
         """Seal this node because it can no longer serve: it must not continue with stale keys or data."""
         self.background.start("sealing", self.seal_manager.seal)
 
-    def on_locked_out(self) -> None:
+    def on_keys_unavailable(self) -> None:
         """Seal this node because the store now has different keys, then auto-unseal if the seal supports it."""
-        self.lifetime_tasks.start("opening", self._seal_and_auto_unseal)
+        self.lifetime_tasks.start("auto-unseal", self._seal_and_auto_unseal)
 
     def on_store_initialized(self) -> None:
         """Auto-unseal, once, if another node has initialized a shared database since this node started.
@@ -369,23 +369,23 @@ class Core:
             return
         self._is_awaiting_init = False
         if self.seal_manager.has_recovery_keys and self.store.barrier.is_sealed and not self.store.log.is_active:
-            self.lifetime_tasks.start("opening", self._seal_and_auto_unseal)
+            self.lifetime_tasks.start("auto-unseal", self._seal_and_auto_unseal)
 
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
         self._resend_until = max(self._resend_until, self.now() + RESEND_WINDOW_SECONDS)
-        self.components.watchers.end_all(RESTORED)
-        self.components.event_feed.end_all(RESTORED)
+        self.components.watchers.terminate_all(RESTORED)
+        self.components.event_feed.terminate_all(RESTORED)
         self.components.node.event_log.invalidate()
         self.namespaces.close_engines()
         self.replication.store.reload()
-        self.activity.restart()
+        self.active_duties.restart()
 
     def on_role_changed(self) -> None:
         """Restart the duties and end all watches, because this site became a secondary or stopped being one."""
-        self.components.watchers.end_all(DEPOSED)
+        self.components.watchers.terminate_all(DEPOSED)
         self.components.node.event_log.invalidate()
-        self.activity.restart()
+        self.active_duties.restart()
 
     async def _seal_and_auto_unseal(self) -> None:
         try:
@@ -403,7 +403,7 @@ class Core:
     @property
     def is_tracking_leadership(self) -> bool:
         """Return whether this node starts and stops its duties as leadership changes."""
-        return self.activity.is_tracking
+        return self.active_duties.is_tracking
 
     async def require_active(self) -> None:
         """Raise NotActive unless this node is active and, in a cluster, has confirmed that with a read index."""

@@ -6,7 +6,7 @@ caches the results.
 
 import asyncio
 import time
-from collections import Counter as Tally
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
@@ -53,7 +53,7 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
         return
     yield MetricReading("core.on_hold", 1.0 if is_on_hold else 0.0)
     yield MetricReading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
-    mount_counts = Tally((mount.local, mount.is_auth) for mount in mounts.values())
+    mount_counts = Counter((mount.local, mount.is_auth) for mount in mounts.values())
     for local in (False, True):
         for is_auth in (False, True):
             labels = (("local", str(local).lower()), ("type", "auth" if is_auth else "logical"))
@@ -87,7 +87,7 @@ class UsageCollector:
 
     async def run(self) -> None:
         """Close intervals and schedule usage scans until canceled."""
-        period = self._metrics.settings.usage_seconds
+        period = self._metrics.settings.usage_period_seconds
         next_scan_at = 0.0
         await asyncio.sleep(FIRST_SCAN_DELAY_SECONDS)
         async with asyncio.TaskGroup() as group:
@@ -101,12 +101,12 @@ class UsageCollector:
                     and not self._core.components.barrier.is_sealed
                 ):
                     next_scan_at = time.monotonic() + period
-                    scan_task = group.create_task(self.count())
+                    scan_task = group.create_task(self.refresh_gauges())
                 await asyncio.sleep(INTERVAL_SECONDS)
                 self._metrics.tick()
                 self._drop_unmounted_series()
 
-    async def count(self) -> None:
+    async def refresh_gauges(self) -> None:
         """Refresh the usage gauges. The previous values remain if the barrier is sealed meanwhile."""
         try:
             self._metrics.usage = [reading async for reading in self._scan_usage()]
@@ -151,7 +151,7 @@ class LeaseExpiryHistogram:
         self._bucket_seconds = max(bucket_seconds, 1.0)
         self._first_bucket = int(now() // self._bucket_seconds)
         self._bucket_count = buckets
-        self._counts: Tally[int] = Tally()
+        self._counts: Counter[int] = Counter()
 
     def add(self, due_keys: Iterable[str]) -> None:
         """Count keys of the expiry index, each of which starts with Unix milliseconds as 16 hexadecimal digits."""

@@ -50,11 +50,11 @@ class ClusterJoiner:
         self._retry_tasks = LoopSupervisor()
         self._log_limiter = LogLimiter(time.monotonic)
 
-    async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, retries: bool) -> bool:
+    async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, should_retry: bool) -> bool:
         """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
 
-        With `retries`, a failed attempt continues in the background and also returns True. Raises BadRequest, also on a
-        node that was removed, or Unavailable.
+        With `should_retry`, a failed attempt continues in the background and also returns True. Raises BadRequest, also
+        on a node that was removed, or Unavailable.
         """
         if self._seal_manager.is_initialized:
             if self._seal_manager.is_sealed and self._is_removed():
@@ -66,7 +66,7 @@ class ClusterJoiner:
         try:
             await self._request_and_accept_invitation(client)
         except _RETRYABLE_ERRORS as error:
-            if not retries:
+            if not should_retry:
                 raise BadRequest(f"failed to join raft cluster: {error}") from error
             self.start(targets, non_voter=non_voter)
         return True
@@ -84,7 +84,7 @@ class ClusterJoiner:
             scheme=join_body.auto_join_scheme or "https",
             port=join_body.auto_join_port or API_PORT,
         )
-        return {"joined": await self.join((target,), non_voter=join_body.non_voter, retries=join_body.retry)}
+        return {"joined": await self.join((target,), non_voter=join_body.non_voter, should_retry=join_body.retry)}
 
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""

@@ -59,7 +59,7 @@ class UsageService:
     def __init__(self, core: "Core", open_usage: OpenUsage) -> None:
         """Set up the service without starting anything."""
         self._core, self._open_usage = core, open_usage
-        self._process = process = core.components.usage.process
+        self._process_counters = core.components.usage.process_counters
         self._view = core.store.barrier.view("core/")
         self._pending_tables: dict[str, CounterTable] = {}
         self._pending_size = 0
@@ -67,13 +67,13 @@ class UsageService:
         self._flush_requested = asyncio.Event()
         self._written_namespaces: dict[str, None] = {}
         self._has_written = asyncio.Event()
-        process.add_half_full_listener(self._flush_requested.set)
+        self._process_counters.add_half_full_listener(self._flush_requested.set)
 
     # --- on every node
 
     async def run_flushes(self) -> None:
         """Flush once a minute, and earlier if the table fills, until canceled."""
-        while self._process.is_enabled:
+        while self._process_counters.is_enabled:
             with suppress(TimeoutError):
                 async with asyncio.timeout(FLUSH_INTERVAL_SECONDS):
                     await self._flush_requested.wait()
@@ -84,7 +84,7 @@ class UsageService:
     async def flush(self) -> bool:
         """Deliver all counters, and return whether that succeeded. Those that were rejected wait for the next flush."""
         async with self._flush_lock:
-            drained_counters = self._process.drain()
+            drained_counters = self._process_counters.drain()
             while batch := list(islice(drained_counters, CHUNK_COUNTERS_MAX)):
                 for namespace_id, counter in batch:
                     self._add_pending(namespace_id, (counter,))
@@ -114,7 +114,7 @@ class UsageService:
 
     async def handle_flush_request(self) -> ForwardedResponse:
         """Flush for the active node, which is about to query the counters."""
-        is_flushed = self._process.is_enabled and await self.flush_with_timeout()
+        is_flushed = self._process_counters.is_enabled and await self.flush_with_timeout()
         return ForwardedResponse({KIND: FLUSH_KIND} if is_flushed else {}, b"")
 
     def _add_pending(self, namespace_id: str, counters: Iterable[Counter]) -> None:
@@ -167,7 +167,7 @@ class UsageService:
 
     async def store_encoded_chunk(self, namespace_id: str, chunk: bytes) -> None:
         """Store the counters of another node or of a secondary site. Raises BadRequest or StorageError."""
-        if not self._process.is_enabled:
+        if not self._process_counters.is_enabled:
             raise BadRequest("usage tracking is disabled")
         try:
             counters = decode_chunk(chunk)
@@ -200,7 +200,7 @@ class UsageService:
 
     async def run_maintenance(self) -> None:
         """Maintain the namespaces that received counters, until canceled."""
-        if not self._process.is_enabled:
+        if not self._process_counters.is_enabled:
             with self._view.transaction() as tx:
                 # Reads are not counted now, so no secret may later be reported as unread since the old start time.
                 if tx.get(_START_TIME_KEY) is not None:

@@ -4,6 +4,7 @@ A name in `__all__` keeps working in later releases.
 """
 
 from strongroom_client.common.backoff import Backoff
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext, SecretType
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -41,7 +42,7 @@ from strongroom_node.sdk.response import Auth, Response, Secret, listing
 from strongroom_node.sdk.system import EventSender, SystemView
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, TokenParams, parse_token_params
-from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context, parse_base_url
+from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse, create_tls_context, parse_base_url
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -94,7 +95,8 @@ __all__ = [
     "UpstreamFailed",
     "UsernameTemplate",
     "WebClient",
-    "WebFailed",
+    "WebFailed",  # noqa: F822 -- a deprecated alias, which `import *` must still provide
+    "WebRequestFailed",
     "WebResponse",
     "Where",
     "apply_request_fields",
@@ -105,3 +107,5 @@ __all__ = [
     "random_base62",
     "with_whole_seconds",
 ]
+
+keep_released_names(__name__, WebFailed="WebRequestFailed")

@@ -9,6 +9,7 @@ import inspect
 import sys
 import warnings
 from collections.abc import Callable
+from enum import Enum, EnumType
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from operator import attrgetter
@@ -146,7 +147,8 @@ def renamed_fields(**successors: str) -> Callable[[C], C]:
 def renamed_members(**successors: str) -> Callable[[C], C]:
     """Keep the old names of a class's methods and attributes, for reading and calling.
 
-    Do not rename a method that plugins override: nothing would call it under its old name.
+    Do not rename a method that plugins override: nothing would call it under its old name. Do not rename a field of a
+    `msgspec.Struct`: its constructor and `msgspec.structs.replace` would reject the old keyword.
     """
 
     def decorate(cls: C) -> C:
@@ -160,6 +162,46 @@ def renamed_members(**successors: str) -> Callable[[C], C]:
         return cls
 
     return decorate
+
+
+def renamed_enum_members(**successors: str) -> Callable[[C], C]:
+    """Keep the old names of an enum's members. The enum's metaclass must be `AliasedEnumType`."""
+
+    def decorate(cls: C) -> C:
+        for name, successor in successors.items():
+            setattr(cls, name, _EnumMemberAlias(f"{cls.__name__}.{name}", cls[successor]))
+        return cls
+
+    return decorate
+
+
+class AliasedEnumType(EnumType):
+    """The metaclass of an enum with renamed members. It keeps their old names in `dir` and in lookups by name."""
+
+    def __dir__(cls) -> list[str]:
+        """List the members under their current and their old names."""
+        aliases = (name for name, value in vars(cls).items() if isinstance(value, _EnumMemberAlias))
+        return sorted({*super().__dir__(), *aliases})
+
+    def __getitem__(cls, name: str) -> Any:
+        """Return the member with a current or an old name. Raises KeyError."""
+        alias = vars(cls).get(name)
+        if isinstance(alias, _EnumMemberAlias):
+            _warn(alias.name, alias.member.name)
+            return alias.member
+        return cls.__members__[name]
+
+
+class _EnumMemberAlias:
+    """A descriptor for the old name of a member. Unlike an alias in the enum's body, it can warn."""
+
+    def __init__(self, name: str, member: Enum) -> None:
+        self.name = name
+        self.member = member
+
+    def __get__(self, _instance: object, _owner: type | None = None) -> Enum:
+        _warn(self.name, self.member.name)
+        return self.member
 
 
 def _create_method_alias(name: str, successor: Callable[..., Any]) -> Callable[..., Any]:

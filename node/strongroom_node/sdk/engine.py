@@ -29,7 +29,7 @@ class Engine:
 
     @property
     def tells_case(self) -> bool:
-        """Return whether this mount treats names as case-sensitive, overriding what its paths declare."""
+        """Return whether names are case-sensitive in this mount, even in fields that are declared case-insensitive."""
         return False
 
     def __init__(self, context: MountContext) -> None:

@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.spelling import fold_name
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
@@ -37,6 +37,7 @@ class FieldInvalid(ValueError):
     """The value does not fit the field."""
 
 
+@renamed_fields(of="values_from")
 @dataclass(frozen=True, slots=True)
 class Field:
     """One declared input of a path: its description, its default, and whether it is required.
@@ -45,11 +46,11 @@ class Field:
     limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
     With `ignores_null`, JSON null counts as an omitted field; use it where Vault does not store the empty value.
 
-    The remaining attributes are UI hints. `of` names the list whose entries are valid values: `keys` in the same mount,
-    or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded text.
-    `label` replaces the label that is derived from the name. `options` are the values of a select, where `choices`
-    would make generated clients reject other valid spellings. `syntax` is `sql`, `hcl`, `json`, or `file` for text
-    that usually comes from a file, such as PEM.
+    The remaining attributes are UI hints. `values_from` is the LIST path whose entries are valid values: `keys` in the
+    same mount, or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded
+    text. `label` replaces the label that is derived from the name. `options` are the values of a select, where
+    `choices` would make generated clients reject other valid spellings. `syntax` is `sql`, `hcl`, `json`, or `file` for
+    text that usually comes from a file, such as PEM.
     """
 
     description: str = ""
@@ -61,7 +62,7 @@ class Field:
     choices: tuple[Any, ...] = ()
     max_length: int = LENGTH_MAX
     max_items: int = ITEMS_MAX
-    of: str = ""
+    values_from: str = ""
     common: bool = False
     base64: bool = False
     ignores_null: bool = False
@@ -102,7 +103,7 @@ class Field:
         return None if create_empty is None or self.ignores_null else self.coerce(create_empty())
 
     def meaning(self, value: Any) -> Any:
-        """Return the value as the handler will interpret it, for policies to compare. Raises FieldInvalid."""
+        """Return the canonical value that the handler will act on, for policies to compare. Raises FieldInvalid."""
         return self.coerce(value)
 
     @staticmethod
@@ -145,7 +146,7 @@ class Name(Text):
         return str(Text.coerce(self, value)).lower()
 
 
-class WrittenName(Text):
+class CasePreservingName(Text):
     """A case-insensitive name whose original case is preserved for display."""
 
     __slots__ = ()
@@ -457,4 +458,4 @@ def coerce_fields(
     return coerced_fields
 
 
-keep_released_names(__name__, Place="MountPath")
+keep_released_names(__name__, Place="MountPath", WrittenName="CasePreservingName")

@@ -50,7 +50,10 @@ class Login(Renewal, frozen=True, kw_only=True):
 
 
 def require_unchanged(before: object, now: object) -> None:
-    """Raise BadRequest if a login's role was changed or deleted while an external server was being queried."""
+    """Raise BadRequest if a login's role was changed or deleted while an external server was being queried.
+
+    `before` is the record that the login started with, and `now` is the current record.
+    """
     if now != before:
         raise BadRequest("the configuration was changed during the login: log in again")
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, TypedDict
 
-from strongroom_node.sdk.deprecation import renamed_fields
+from strongroom_node.sdk.deprecation import AliasedEnumType, renamed_enum_members, renamed_fields
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
@@ -38,12 +38,13 @@ _REMAINDER = r"(?P<{0}>.+)"
 _OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
 
 
-class Where(Enum):
+@renamed_enum_members(OWN="LOCAL", USUAL="DEFAULT")
+class Where(Enum, metaclass=AliasedEnumType):
     """Which node of a cluster handles a path."""
 
-    USUAL = "usual"  # the receiving node handles reads, the active node everything else
+    DEFAULT = "usual"  # the receiving node handles reads, the active node everything else
     ANY = "any"  # the receiving node, for any operation: the path rarely or never writes
-    OWN = "own"  # the receiving node, about its own state; never forwarded
+    LOCAL = "own"  # the receiving node, about its own state; never forwarded
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
 
@@ -115,7 +116,7 @@ class Path:
     verbatim: bool = False
     response_fields: Mapping[str, Field] = field(default_factory=dict)
     setting: bool = False
-    where: Where = Where.USUAL
+    where: Where = Where.DEFAULT
     writes: Writes | None = None
     record: Record | None = None
     rebuild_response: Handler | None = None

@@ -152,7 +152,7 @@ class Request(Call):
     index: int = 0
     """The index of this request's latest write; 0 if it wrote nothing."""
     lead: int = 0
-    """For a forwarded request that its sender can look up in the log: the leadership term in which it may write."""
+    """The Raft term in which a forwarded request may write, if its sender can look it up in the log; otherwise 0."""
     written: tuple[str, ...] = ()
     """Storage keys that this request wrote on a node that then failed to respond; see `Path.rebuild_response`."""
     is_forwarded: bool = False

@@ -61,7 +61,7 @@ class Reservation:
                 tx.delete(key)
 
     async def release_name(self, engine: Engine, name: str) -> None:
-        """Release one name, because the external system reports an object of that name that is not ours."""
+        """Release one name, because the external system already has an unrelated object of that name."""
         with engine.view.transaction() as tx:
             Reservation(self.lease_id, (name,)).release(tx)
         await tx.commit()

@@ -101,7 +101,7 @@ WEBSOCKET: Final = "websocket"
 class EncodedResponse(msgspec.Struct, frozen=True):
     """An encoded HTTP response, which listeners write and nodes relay unchanged.
 
-    With `pieces`, `body` is only the first part, and the rest is streamed.
+    With `pieces`, the response is chunked: `body` is only its first part, and `pieces` yields the remaining chunks.
     """
 
     status: int
@@ -122,12 +122,7 @@ class EncodedResponse(msgspec.Struct, frozen=True):
 
 
 class Response(msgspec.Struct):
-    """An engine's response. A handler returns `None` instead for success without content (204).
-
-    `flat` repeats `data` at the top level, as several `sys/` responses do. `missing` marks data that describes an
-    absence (404 with a full envelope, as for a deleted KV v2 version). `status` overrides the default code where Vault
-    does so too (a batch with failed items is 400 with data).
-    """
+    """An engine's response. A handler returns `None` instead for success without content (204)."""
 
     data: dict[str, Any] | None = None
     login: Renewal | None = None
@@ -142,8 +137,11 @@ class Response(msgspec.Struct):
     stream: Stream | None = None
     headers: dict[str, str] = msgspec.field(default_factory=dict)
     flat: bool = False
+    """Whether the members of `data` are repeated at the top level of the envelope, as in several `sys/` responses."""
     missing: bool = False
+    """Whether the status is 404 although the response has a full envelope, as for a deleted KV v2 version."""
     status: int = 0
+    """Overrides the HTTP status where Vault does so too: a batch with failed items is 400 with data."""
     lease_duration: int = 0
     """A duration in seconds that is reported without a lease, as KV v1 does for `ttl`."""
     accessor: str = ""

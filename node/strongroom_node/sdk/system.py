@@ -95,8 +95,8 @@ class SystemView(Protocol):
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         """Fill in the `{{identity.…}}` templates of a string for an entity.
 
-        Return None if a template has no value, or if its value contains a `refused` character: callers may choose their
-        own names.
+        `refused` lists forbidden characters, because callers may choose their own names. Return None if a template has
+        no value, or if its value contains a forbidden character.
         """
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
@@ -145,7 +145,7 @@ class SystemView(Protocol):
         """Retry a system and its irrevocable leases immediately, after its configuration or a role was written."""
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
-        """Schedule a task for `at` (Unix seconds) in the transaction; 0 cancels it. See `sdk/tasks.py`."""
+        """Set a task's due time to `at` (Unix seconds) in the transaction; 0 cancels it. See `sdk/tasks.py`."""
 
     def task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None if it is not scheduled."""

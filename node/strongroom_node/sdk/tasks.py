@@ -28,7 +28,7 @@ import msgspec
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state of a task. `at` is in Unix seconds; `attempts` counts the failures since the last success."""
+    """The state of a task. `at` is its due time in Unix seconds; `attempts` counts its consecutive failures."""
 
     at: float
     system: str = ""

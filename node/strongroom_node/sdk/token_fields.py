@@ -24,7 +24,7 @@ TOKEN_FIELDS: Final[dict[str, Field]] = {
     "token_no_default_policy": Bool("Do not attach the default policy to the token."),
     "token_num_uses": Int("Maximum number of uses of the token; 0 means unlimited."),
     "token_period": Duration("Period of a periodic token: each renewal resets its TTL to this value."),
-    "token_policies": StringList("Names of the token's policies.", of="/sys/policies/acl", common=True),
+    "token_policies": StringList("Names of the token's policies.", values_from="/sys/policies/acl", common=True),
     "token_strictly_bind_ip": Bool("Bind the token to the address that logged in."),
     "token_ttl": Duration("Initial TTL of the token."),
     "token_type": Text("service, batch or default.", ignores_null=True, options=("default", "service", "batch")),
@@ -83,7 +83,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return data | {name: data[f"token_{name}"] for name in self.replaced}
 
     def _get_display_policies(self) -> tuple[str, ...]:
-        """Return the policies as given, unless a first-release node, which knows only `policies`, has changed them."""
+        """Return `policies_as_given`, unless a first-release node, which knows only `policies`, has changed them."""
         display_policies = self.policies_as_given
         return display_policies if sanitize_policies(display_policies) == self.policies else self.policies
 

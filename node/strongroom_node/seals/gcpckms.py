@@ -38,7 +38,7 @@ KMS: Final = "https://cloudkms.googleapis.com/v1"
 CALL_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for an entire call: an access token, and retries after throttling."""
 ADDITIONAL_DATA: Final = b"strongroom seal"
-"""KMS authenticates it, so another application's ciphertext under the same key is never mistaken for ours."""
+"""KMS authenticates it, so another application's ciphertext under the same key is never accepted by this seal."""
 
 _NAME_PATTERN: Final = re.compile(r"[\w-][\w.:-]{0,99}", re.ASCII)
 _CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit: its checksum does not match"
@@ -91,8 +91,8 @@ class CloudKMSKeyService:
         """
         return await self._decrypt(wrapped.ciphertext, ADDITIONAL_DATA)
 
-    async def decrypt_foreign(self, wrapped: WrappedKey) -> bytes:
-        """Decrypt like `decrypt` what Vault has encrypted, which has no additional data."""
+    async def decrypt_for_takeover(self, wrapped: WrappedKey) -> bytes:
+        """Decrypt a key that Vault wrapped, which has no additional authenticated data."""
         return await self._decrypt(wrapped.ciphertext, b"")
 
     async def run(self) -> None:

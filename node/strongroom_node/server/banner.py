@@ -21,7 +21,7 @@ def format_configuration(rows: Mapping[str, str]) -> str:
 
 
 def build_configuration_rows(
-    config: ServerConfig, environment_names: list[str], python_version: str, *, is_locked: bool
+    config: ServerConfig, environment_names: list[str], python_version: str, *, is_memory_locked: bool
 ) -> dict[str, str]:
     """Return the rows of the configuration block. Environment variables appear by name only: values may be secret."""
     rows = {
@@ -29,7 +29,7 @@ def build_configuration_rows(
         "Cluster Address": config.cluster_addr,
         "Environment Variables": ", ".join(sorted(environment_names)),
         "Log Level": config.log_level,
-        "Mlock": f"supported: true, enabled: {str(is_locked).lower()}",
+        "Mlock": f"supported: true, enabled: {str(is_memory_locked).lower()}",
         "Python Version": python_version,
         "Recovery Mode": "false",
         "Storage": config.storage.type if config.storage is not None else "",

@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 WORKERS_MAX: Final = 7
-"""Cap on the automatic worker count. Beyond it, the main process, which every worker calls, is the bottleneck."""
+"""Cap on the automatic worker count. Beyond it, the core process, which every worker calls, is the bottleneck."""
 
 _OWN_CGROUP_FILE: Final = Path("/proc/self/cgroup")
 _CGROUP_ROOT: Final = Path("/sys/fs/cgroup")

@@ -30,16 +30,16 @@ _NO_LIMIT: Final = 1 << 62
 def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:
     """Yield metrics for the start and end of each listener certificate's validity."""
     for listener in listeners:
-        if isinstance(listener.context, ServerContext) and listener.context.validity is not None:
+        if isinstance(listener.tls_context, ServerContext) and listener.tls_context.validity is not None:
             labels = (("listener", listener.settings.label),)
-            for name, timestamp in zip(("begins", "ends"), listener.context.validity, strict=True):
+            for name, timestamp in zip(("begins", "ends"), listener.tls_context.validity, strict=True):
                 yield MetricReading(f"listener.certificate.{name}", timestamp, labels)
 
 
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:
     """Warn about each certificate that is expired or not yet valid. Clients reject it, but the server keeps serving."""
     for listener in listeners:
-        context = listener.context
+        context = listener.tls_context
         if not isinstance(context, ServerContext) or context.validity is None:
             continue
         not_before, not_after = (

@@ -82,11 +82,11 @@ async def _copy_storage(
     source: tuple[str, ServerConfig], destination: tuple[str, ServerConfig], on_progress: ReportProgress
 ) -> str:
     on_progress(0, 0)
-    async with TRANSFERS[source[0]].state(source[1]) as exported:
+    async with TRANSFERS[source[0]].open_state(source[1]) as exported:
         state = exported._replace(view=_CountingView(exported.view, on_progress))
         if not sum(1 for _ in state.records()):  # the index of an empty database counts the start of our own term
             raise ConfigInvalid("the source is empty")
-        await TRANSFERS[destination[0]].fill(destination[1], state)
+        await TRANSFERS[destination[0]].import_state(destination[1], state)
         return f'Migrated storage "{source[0]}" to storage "{destination[0]}", up to log index {state.log_index}.'
 
 

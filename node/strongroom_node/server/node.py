@@ -97,7 +97,7 @@ class ServerNode:
         self.failure: BaseException | None = None
         self.self_init_failure: str | None = None
         self.shutdown_requested = asyncio.Event()
-        self.is_locked = False
+        self.is_memory_locked = False
         self.listeners: list[Listener] = []
         self._connections_max = self._compute_connections_max()
         self.metrics = Metrics(
@@ -130,7 +130,7 @@ class ServerNode:
         self.workers: WorkerPool | None = None
         if shared_memory is not None and shared_backend is not None:
             handlers = WorkerHandlers(
-                self.core, self.listeners, self._log, str(shared_backend.file.parent), lambda: self.is_locked
+                self.core, self.listeners, self._log, str(shared_backend.file.parent), lambda: self.is_memory_locked
             )
             self.workers = WorkerPool(self.core, shared_backend, handlers, shared_memory, worker_count)
         self._register_metrics()
@@ -218,7 +218,7 @@ class ServerNode:
         self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))
-        if self.is_locked and self.directory is not None:
+        if self.is_memory_locked and self.directory is not None:
             self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
         return unseal_key
 
@@ -294,7 +294,7 @@ class ServerNode:
         except process_memory.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
             return
-        self.is_locked = True
+        self.is_memory_locked = True
         if self.directory is not None:
             hardening.unlock_file_mappings(self.directory)
 

@@ -114,8 +114,8 @@ def build_metrics_settings(config: ServerConfig) -> MetricsSettings:
         allows_by_default=telemetry.filter_default,
         filters=telemetry.prefix_filter,
         series_max=max(telemetry.maximum_gauge_cardinality, 1),
-        prometheus_seconds=telemetry.prometheus_retention_time,
-        usage_seconds=telemetry.usage_gauge_period,
+        prometheus_retention_seconds=telemetry.prometheus_retention_time,
+        usage_period_seconds=telemetry.usage_gauge_period,
         lease_bucket_seconds=telemetry.lease_metrics_epsilon,
         lease_buckets=telemetry.num_lease_metrics_buckets,
     )

@@ -17,7 +17,7 @@ from strongroom_node.config.token_helper import TOKEN_FILE, FileTokenHelper, Tok
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import tuning
-from strongroom_node.process.notify import READY, STOPPING, notify, reloading
+from strongroom_node.process.notify import READY, STOPPING, build_reloading_message, notify
 from strongroom_node.process.pid_file import PidFile
 from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.server import banner
@@ -133,7 +133,7 @@ async def start_unless_stopped(node: ServerNode) -> str | None:
 
 def _print_banner(node: ServerNode, unseal_key: str, root_token: str, certificates: DevCertificates | None) -> None:
     rows = banner.build_configuration_rows(
-        node.config, sorted(os.environ), platform.python_version(), is_locked=node.is_locked
+        node.config, sorted(os.environ), platform.python_version(), is_memory_locked=node.is_memory_locked
     )
     _print_line(banner.format_configuration(rows))
     _print_line(banner.STARTED)
@@ -157,7 +157,7 @@ def _save_root_token(root_token: str) -> None:
 
 def _reload_node(node: ServerNode) -> None:
     _print_line(banner.RELOAD)
-    notify(reloading())
+    notify(build_reloading_message())
     try:
         node.reload()
     finally:

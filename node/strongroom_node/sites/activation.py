@@ -76,7 +76,9 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
     link = state.links.get(secondary_id)
     if link is None:
         raise BadRequest('no secondary has this id; the command "replication status" lists them')
-    await context.store.write(replace(state, links={n: other for n, other in state.links.items() if other is not link}))
+    await context.store.write(
+        replace(state, links={name: other for name, other in state.links.items() if other is not link})
+    )
     context.contacts.pop(link.id, None)
     if link.peer_keys:
         await context.barrier.keyring.rotate()
@@ -88,8 +90,8 @@ async def enable_secondary(
 ) -> None:
     """Make this cluster a secondary, whose data a full copy will replace. Raises BadRequest without any change."""
     token = decode_token(encoded_token)
-    problem = "replication is already enabled on this cluster"
-    require_phase(context.store.read_latest(), {Phase.DISABLED}, problem)
+    message = "replication is already enabled on this cluster"
+    require_phase(context.store.read_latest(), {Phase.DISABLED}, message)
     require_copy_support(context)
     require_replication_format(context)
     if not is_forced and (contents := _describe_contents(context)):
@@ -98,7 +100,7 @@ async def enable_secondary(
         )
     link, _, _ = await _activate_link(context, client, token, access)
     state = context.store.read_latest()
-    require_phase(state, {Phase.DISABLED}, problem)
+    require_phase(state, {Phase.DISABLED}, message)
     state = replace(state, phase=Phase.COPYING, cluster_id=token.cluster_id, upstream=link.id).with_link(link)
     await context.store.write(state, {PROGRESS_KEY: None, **loss_report.build_records(None)})
     _log.warning("secondary enabled", primary=link.id)

@@ -76,7 +76,7 @@ class SiteContext:
         self.contacts: dict[str, Contact] = {}
         self.caught_up_at = -math.inf
         """The monotonic time before which this secondary has all writes that the primary acknowledged."""
-        self.problem = ""
+        self.last_error = ""
         """Why this secondary is not making progress."""
         self.started_time = 0.0
         """When this node was unsealed, in Unix seconds."""
@@ -172,8 +172,8 @@ class SiteContext:
         return all(number <= link.peer_format for link in self.store.state.links.values() if link.peer_keys)
 
     def _is_restoring(self) -> bool:
-        archives = self.cluster.archives
-        return archives is not None and archives.restorer.is_replacing
+        snapshot_services = self.cluster.snapshot_services
+        return snapshot_services is not None and snapshot_services.restorer.is_replacing
 
 
 def hash_keyring(keyring: Keyring) -> bytes:
@@ -183,6 +183,6 @@ def hash_keyring(keyring: Keyring) -> bytes:
     return hashlib.sha256(pack([[[term.term, term.key.reveal()] for term in keyring.terms], settings])).digest()
 
 
-async def run_by_size(size_bytes: int, function: Callable[[], T]) -> T:
+async def run_in_thread_if_large(size_bytes: int, function: Callable[[], T]) -> T:
     """Run cryptographic work on a message: inline if the message is small, and otherwise on a thread."""
     return function() if size_bytes <= _INLINE_BYTES_MAX else await asyncio.to_thread(function)

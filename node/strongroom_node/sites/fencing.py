@@ -34,8 +34,8 @@ async def observe_peer(context: SiteContext, sender: Link, peer: SiteView) -> No
     """Store what an authenticated message says about its sender, and step down for a later timeline."""
     store = context.store
     link = store.state.links.get(sender.id)
-    is_known = link is not None and (link.peer_addresses, link.peer_format) == (peer.addresses, peer.format)
-    if is_known and not is_superseded(store.state, peer):
+    is_unchanged = link is not None and (link.peer_addresses, link.peer_format) == (peer.addresses, peer.format)
+    if is_unchanged and not is_superseded(store.state, peer):
         return
     state = store.read_latest()
     link = state.links.get(sender.id)

@@ -38,15 +38,15 @@ PART_TIMEOUT_SECONDS: Final = 30.0
 
 def require_copy_support(context: SiteContext) -> SnapshotServices:
     """Return the components that save and replace the state. Raises BadRequest if the storage has none."""
-    archives = context.cluster.archives
-    if archives is None:
+    snapshot_services = context.cluster.snapshot_services
+    if snapshot_services is None:
         raise BadRequest('a secondary needs storage "raft", "postgresql" or "mysql"')
-    return archives
+    return snapshot_services
 
 
 async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_received: Callable[[], None]) -> None:
     """Download and install a full copy. Installing it restarts the duties, which cancels the caller."""
-    archives = require_copy_support(context)
+    snapshot_services = require_copy_support(context)
     store = context.store
 
     async def fill(draft: StageDraft, index: int, thread: IOThread) -> None:
@@ -67,9 +67,9 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
         await thread.run(draft.finish)
 
     if store.read_latest().needs_snapshot:
-        await _save_state(context, archives)
+        await _save_state(context, snapshot_services)
     _log.info("full copy started", primary=link.id)
-    await archives.restorer.install(fill, partial(store.set_frozen, is_frozen=False))
+    await snapshot_services.restorer.install(fill, partial(store.set_frozen, is_frozen=False))
 
 
 async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], Awaitable[None]]) -> CopyPart:
@@ -120,23 +120,23 @@ def _reencrypt_local_records(
     return list(records.items())
 
 
-async def _save_state(context: SiteContext, archives: SnapshotServices) -> None:
+async def _save_state(context: SiteContext, snapshot_services: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
-    directory = context.config.data_directory or archives.restorer.directory.parent
+    directory = context.config.data_directory or snapshot_services.restorer.directory.parent
     path = directory / f"before-copy-{context.history.end.log_index}.snap"
     with closing(IOThread("snapshot")) as thread:
-        await _write_snapshot(archives, path, thread)
+        await _write_snapshot(snapshot_services, path, thread)
     report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.cluster.node_id)
     state = replace(context.store.read_latest(), needs_snapshot=False)
     await context.store.write(state, loss_report.build_records(report))
     _log.warning("state saved before a full copy replaces it", file=str(path))
 
 
-async def _write_snapshot(archives: SnapshotServices, path: Path, thread: IOThread) -> None:
+async def _write_snapshot(snapshot_services: SnapshotServices, path: Path, thread: IOThread) -> None:
     temporary_path = path.with_name("before-copy.partial")
     descriptor = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
     try:
-        with os.fdopen(descriptor, "wb") as file, closing(archives.snapshots.open_stream()) as chunks:
+        with os.fdopen(descriptor, "wb") as file, closing(snapshot_services.snapshots.open_stream()) as chunks:
             async for chunk in chunks:
                 await thread.run(require_space, path.parent, len(chunk))
                 await thread.run(file.write, chunk)

@@ -22,7 +22,7 @@ class SiteCluster(Protocol):
         """Return the gateway to the active node, or None for a standalone node."""
 
     @property
-    def archives(self) -> SnapshotServices | None:
+    def snapshot_services(self) -> SnapshotServices | None:
         """Return the snapshot components, or None if the storage has none."""
 
     def list_peers(self) -> Mapping[str, Peer]:

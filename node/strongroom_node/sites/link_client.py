@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid
 from strongroom_cluster.shipping.session import KeyAgreement, LinkSession
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse, create_tls_context
-from strongroom_node.sites.context import SiteContext, run_by_size
+from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse, create_tls_context
+from strongroom_node.sites.context import SiteContext, run_in_thread_if_large
 from strongroom_node.sites.messages import (
     LINK_PATH,
     MEDIA_TYPE,
@@ -65,11 +65,11 @@ class LinkClient:
         self._tls_contexts: dict[str, ssl.SSLContext] = {}
 
     async def call(
-        self, link: Link, body: RequestBody, response_type: type[T], seconds: float = REQUEST_TIMEOUT_SECONDS
+        self, link: Link, body: RequestBody, response_type: type[T], timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
     ) -> tuple[T, SiteView]:
         """Send a request to the first address that responds, and return the response with the other site's view.
 
-        `seconds` is the timeout for each address. Raises LinkRejected or LinkFailed.
+        The timeout applies to each address. Raises LinkRejected or LinkFailed.
         """
         contact = self._context.get_contact(link.id)
         addresses = link.addresses
@@ -79,7 +79,7 @@ class LinkClient:
         for address in addresses[:1] if isinstance(body, UsageReport) else addresses:  # never count twice
             contact.address = address
             try:
-                response = await self._exchange(link, address, body, seconds)
+                response = await self._exchange(link, address, body, timeout_seconds)
             except LinkFailed as error:
                 failure = failure if isinstance(failure, LinkRejected) else error
                 continue
@@ -106,7 +106,7 @@ class LinkClient:
         """Forget all link sessions, including those of requests in flight."""
         self._sessions = {}
 
-    async def _exchange(self, link: Link, address: str, body: RequestBody, seconds: float) -> LinkResponse:
+    async def _exchange(self, link: Link, address: str, body: RequestBody, timeout_seconds: float) -> LinkResponse:
         """Send a request until it has a valid ticket. After a failure, the next request is signed."""
         sessions = self._sessions  # `drop_sessions` may replace the attribute meanwhile
         session = sessions.pop(link.public_keys, None) if isinstance(body, SESSION_REQUESTS) else None
@@ -116,7 +116,7 @@ class LinkClient:
         for _ in range(_ATTEMPTS_MAX):
             request = LinkRequest(random_bytes(NONCE_BYTES), ticket, self._context.build_view(), body)
             try:
-                response, session = await self._send(link, address, request, session, seconds)
+                response, session = await self._send(link, address, request, session, timeout_seconds)
             except LinkRejected:
                 if session is None:
                     raise
@@ -131,7 +131,7 @@ class LinkClient:
         raise LinkFailed(f"{address}: the active node keeps changing")
 
     async def _send(
-        self, link: Link, address: str, request: LinkRequest, session: LinkSession | None, seconds: float
+        self, link: Link, address: str, request: LinkRequest, session: LinkSession | None, timeout_seconds: float
     ) -> tuple[LinkResponse, LinkSession | None]:
         """Send a request in a session, or else signed. Return the response, and the session for later requests."""
         keys = self._context.load_keys(link.private_keys)
@@ -143,33 +143,33 @@ class LinkClient:
             request = replace(request, key_share=agreement.key_share)
         plaintext = msgpack.encode(request)
         try:
-            message = await run_by_size(len(plaintext), partial(encrypt, plaintext))
-            encrypted_response = await self._post(link, address, message, seconds)
-            decrypted = await run_by_size(len(encrypted_response), partial(decrypt, encrypted_response))
+            message = await run_in_thread_if_large(len(plaintext), partial(encrypt, plaintext))
+            encrypted_response = await self._post(link, address, message, timeout_seconds)
+            decrypted = await run_in_thread_if_large(len(encrypted_response), partial(decrypt, encrypted_response))
             response = _decode_response(decrypted)
             if response.nonce != request.nonce:
                 raise LinkFailed(f"{address}: the response belongs to another request")
             if agreement is not None and response.key_share:  # an older version ignores the offer
                 session = agreement.derive_client_session(response.key_share, time.monotonic())
-        except (WebFailed, EnvelopeInvalid) as error:
+        except (WebRequestFailed, EnvelopeInvalid) as error:
             raise LinkFailed(f"{address}: {error}") from error
         except msgspec.DecodeError:
             raise LinkFailed(f"{address}: the response is malformed") from None
         return response, session
 
-    async def _post(self, link: Link, address: str, message: bytes, seconds: float) -> bytes:
+    async def _post(self, link: Link, address: str, message: bytes, timeout_seconds: float) -> bytes:
         response = await self._web.send_request(
             "POST",
             f"{address}/v1/{LINK_PATH}",
             headers=_HEADERS,
             body=message,
             tls=await self._load_tls_context(link.ca_certificates) if address.startswith("https:") else None,
-            seconds=seconds,
+            seconds=timeout_seconds,
             bytes_max=RESPONSE_BYTES_MAX,
         )
         if response.status != 200:
-            failure = LinkRejected if response.status == 400 else LinkFailed
-            raise failure(f"{address}: {_read_reason(response)}")
+            error_type = LinkRejected if response.status == 400 else LinkFailed
+            raise error_type(f"{address}: {_read_reason(response)}")
         return response.body
 
     async def _load_tls_context(self, pem: str) -> ssl.SSLContext:

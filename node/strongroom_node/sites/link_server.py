@@ -17,7 +17,7 @@ from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, SESSION_VERS
 from strongroom_cluster.shipping.session import KeyAgreement, SessionCache
 from strongroom_node.sdk.errors import BadRequest, RequestTooLarge, Unavailable
 from strongroom_node.sites import loss_report
-from strongroom_node.sites.context import SiteContext, run_by_size
+from strongroom_node.sites.context import SiteContext, run_in_thread_if_large
 from strongroom_node.sites.fencing import observe_peer
 from strongroom_node.sites.link_client import NONCE_BYTES
 from strongroom_node.sites.messages import (
@@ -86,7 +86,7 @@ class LinkServer:
             session = None if is_signed else sessions.find(link.public_keys, sender, message, time.monotonic())
             decrypt = partial(keys.open, sender, REQUEST) if session is None else session.open
             encrypt = partial(keys.seal, sender, RESPONSE) if session is None else session.seal
-            request = _decode_request(await run_by_size(len(message), partial(decrypt, message)))
+            request = _decode_request(await run_in_thread_if_large(len(message), partial(decrypt, message)))
             if not is_signed and not isinstance(request.body, SESSION_REQUESTS):
                 raise BadRequest("this request must be signed")
             body = await self._dispatch_once(link, sender, request)
@@ -98,7 +98,7 @@ class LinkServer:
                 sessions.add(agreement.derive_server_session(request.key_share, time.monotonic()))
                 key_share = agreement.key_share
             plaintext = msgpack.encode(LinkResponse(request.nonce, self._issue_ticket(link), view, body, key_share))
-            return await run_by_size(len(plaintext), partial(encrypt, plaintext))
+            return await run_in_thread_if_large(len(plaintext), partial(encrypt, plaintext))
         except EnvelopeInvalid as error:
             raise BadRequest(str(error)) from error
         except msgspec.DecodeError:

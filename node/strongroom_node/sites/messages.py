@@ -38,11 +38,13 @@ class SiteView(SiteMessage, frozen=True):
     """What a site reports about itself in every message."""
 
     site: str
+    """The site's own cluster ID."""
     phase: str
     timelines: tuple[Timeline, ...]
     addresses: tuple[str, ...]
     format: int
     report: str = ""
+    """The ID of the loss report that the site offers, if any."""
 
 
 class Activate(SiteMessage, frozen=True, tag="activate"):

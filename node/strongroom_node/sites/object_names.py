@@ -26,7 +26,7 @@ _PATHS: Final = {
     "sync/config": "sys/sync/config",
     "sync/destinations/": "sys/sync/destinations/",
 }
-"""The path for each prefix of keys."""
+"""The API path prefix for each storage key prefix."""
 
 _ASSOCIATIONS: Final = "sync/associations/"
 

@@ -42,7 +42,7 @@ class LogReceiver:
     """Pulls the log, makes a full copy or builds a loss report, depending on the secondary's phase."""
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
-        self.complete_time = 0.0
+        self.caught_up_primary_time = 0.0
         """The primary's time at the last pull that reached the end of its log."""
         self._context = context
         self._store = context.store
@@ -59,24 +59,24 @@ class LogReceiver:
             except (RequestError, StorageError, ClusterError, OSError) as error:
                 failures += 1
                 delay = RETRY_BACKOFF.compute_delay(failures)
-                if self._context.problem != str(error):
+                if self._context.last_error != str(error):
                     _log.warning("replication interrupted", reason=str(error))
-                self._context.problem = str(error)
+                self._context.last_error = str(error)
             await asyncio.sleep(delay)
 
     def reset(self) -> None:
         """Start without a delay, because the operator has named a primary."""
         self._consecutive_copies = 0
-        self.complete_time = 0.0
-        self._context.problem = ""
+        self.caught_up_primary_time = 0.0
+        self._context.last_error = ""
 
-    async def pull(self, link: Link, *, may_wait: bool, seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
+    async def pull(self, link: Link, *, may_wait: bool, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
         """Pull and apply one shipment. It is marked as complete only if it was applied. Raises LinkFailed."""
         context = self._context
         progress = self._store.read_latest_progress()
         sent_at = time.monotonic()
         request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
-        shipment, view = await self._client.call(link, request, Shipment, seconds)
+        shipment, view = await self._client.call(link, request, Shipment, timeout_seconds)
         await observe_peer(context, link, view)
         if shipment.keyring and self._is_current(link, progress):
             is_adopted = await context.adopt_keyring(shipment.keyring)
@@ -88,9 +88,9 @@ class LogReceiver:
         else:
             await self._stop_streaming(shipment)
         if shipment.is_complete:
-            self.complete_time = shipment.time
+            self.caught_up_primary_time = shipment.time
             self._consecutive_copies = 0
-            context.problem = ""
+            context.last_error = ""
             if shipment.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
                 context.caught_up_at = max(context.caught_up_at, sent_at)
         return shipment
@@ -107,7 +107,7 @@ class LogReceiver:
             return 0.0
         if state.phase is Phase.COPYING:
             if self._consecutive_copies:
-                context.problem = context.problem or LOG_TOO_SHORT
+                context.last_error = context.last_error or LOG_TOO_SHORT
                 await asyncio.sleep(COPY_BACKOFF.compute_delay(self._consecutive_copies))
             await copy_primary(context, self._client, state.links[state.upstream], self._count_copy)
             return 0.0

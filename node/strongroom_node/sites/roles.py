@@ -35,10 +35,10 @@ CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
 _APPLY_POLL_INTERVAL_SECONDS: Final = 0.005
 
 
-def require_phase(state: SiteState, phases: Collection[Phase], problem: str) -> None:
+def require_phase(state: SiteState, phases: Collection[Phase], message: str) -> None:
     """Raise BadRequest unless the site is in one of the phases."""
     if state.phase not in phases:
-        raise BadRequest(f"{problem}; this cluster's mode is {state.mode}")
+        raise BadRequest(f"{message}; this cluster's mode is {state.mode}")
 
 
 def require_replication_format(context: SiteContext) -> None:
@@ -94,7 +94,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
         is_exact = False
     else:
         fork = progress.position
-        last_time = max(progress.time, receiver.complete_time)
+        last_time = max(progress.time, receiver.caught_up_primary_time)
     timeline = Timeline(max(state.timelines[-1].number, state.superseded_by) + 1, start, fork, is_exact)
     promoted = SiteState(
         phase=Phase.RUNNING,
@@ -131,9 +131,11 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
     link = state.links.get(state.upstream)
     if link is None or state.timelines[-1].site == context.site_id:
         return False
-    seconds = PROBE_TIMEOUT_SECONDS if is_forced else UNFORCED_PROBE_TIMEOUT_SECONDS / max(len(link.addresses), 1)
+    timeout_seconds = (
+        PROBE_TIMEOUT_SECONDS if is_forced else UNFORCED_PROBE_TIMEOUT_SECONDS / max(len(link.addresses), 1)
+    )
     try:
-        _, view = await client.call(link, Announce(), Acknowledgment, seconds)
+        _, view = await client.call(link, Announce(), Acknowledgment, timeout_seconds)
     except LinkFailed as error:
         if isinstance(error, LinkRejected) and not is_forced:
             raise BadRequest(
@@ -146,14 +148,14 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
     if view.timelines and view.timelines[-1].number > state.superseded_by:
         await context.store.write(replace(context.store.read_latest(), superseded_by=view.timelines[-1].number))
     deadline = time.monotonic() + CATCH_UP_TIMEOUT_SECONDS
-    problem = "this secondary is still behind"
+    reason = "this secondary is still behind"
     try:
         while context.store.read_latest().phase is Phase.STREAMING and time.monotonic() < deadline:
             shipment = await receiver.pull(link, may_wait=False)
             if shipment.is_complete:
                 return shipment.phase == Phase.DEMOTED
     except LinkFailed as error:
-        problem = str(error)
+        reason = str(error)
     if is_forced:
         return False
-    raise Unavailable(f"the last writes of the old primary were not received ({problem}); retry, or set force=true")
+    raise Unavailable(f"the last writes of the old primary were not received ({reason}); retry, or set force=true")

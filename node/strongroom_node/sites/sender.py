@@ -72,7 +72,7 @@ class LogSender:
             return Shipment("truncated", phase=phase)
         self._require_source(link)
         keyring = context.get_keyring()
-        context.barrier.keys.by_term[keyring.active.term].sealed += max(pull.encryptions, 0)
+        context.barrier.keys.by_term[keyring.active.term].encryptions += max(pull.encryptions, 0)
         new_position = position.advance(entries)
         return Shipment(
             "commands",

@@ -52,7 +52,7 @@ class ActiveStatus(msgspec.Struct):
     """What only the active node knows, because it alone talks to the other sites."""
 
     lag_seconds: float
-    problem: str
+    last_error: str = msgspec.field(name="problem")
     contacts: dict[str, Contact]
 
 
@@ -195,7 +195,7 @@ class ReplicationService:
         """Respond to a standby's request for the status."""
         context = self.context
         return EncodedResponse(
-            200, msgpack.encode(ActiveStatus(context.lag_seconds, context.problem, context.contacts))
+            200, msgpack.encode(ActiveStatus(context.lag_seconds, context.last_error, context.contacts))
         )
 
     async def track_lag(self) -> None:
@@ -218,5 +218,5 @@ class ReplicationService:
             if response.status == 200:
                 active = msgpack.decode(response.body, type=ActiveStatus)
                 context.caught_up_at = max(context.caught_up_at, sent_at - active.lag_seconds)
-                context.problem = active.problem
+                context.last_error = active.last_error
                 context.contacts = active.contacts

@@ -83,13 +83,15 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     serves_reads: bool = False
     max_staleness_seconds: float = MAX_STALENESS_SECONDS_DEFAULT
     copies: int = 0
+    """The number of full copies that this site has installed."""
     needs_report: bool = False
     """Whether this site has lost writes, those after `surviving`, and has not listed them yet."""
     surviving: Position | None = None
+    """The last position of this site's log that the new primary's history includes, if it is known."""
     needs_snapshot: bool = False
     """Whether the state has records that the primary lacks, and must be saved before a full copy replaces it."""
     needs_resend: bool = False
-    """Whether secret sync must send everything again, because the clouds may hold values of lost writes."""
+    """Whether secret sync must send everything again, because its destinations may hold values of lost writes."""
     own_report: str = ""
     """The ID of the loss report that this site offers to the primary."""
     merged_report: str = ""
@@ -214,7 +216,7 @@ class SiteStore:
         if state.is_secondary:
             self._demotions_in_flight += 1
             self._update_fence()
-            committed.add_done_callback(self._end_demotion)
+            committed.add_done_callback(self._on_demotion_done)
         return committed
 
     def apply_shipped(self, operations: Sequence[Operation], progress: Progress) -> WriteFuture:
@@ -231,7 +233,7 @@ class SiteStore:
         in_flight = self.barrier.in_flight.values
         return in_flight[key] if key in in_flight else self.barrier.read(key)
 
-    def _end_demotion(self) -> None:
+    def _on_demotion_done(self) -> None:
         self._demotions_in_flight -= 1
         self._update_fence()
 

@@ -42,7 +42,7 @@ def build_status(context: SiteContext) -> dict[str, Any]:
         "secondary_id": "" if upstream is None else upstream.own_id,
         "primaries": [] if upstream is None else [_describe_link(context, upstream)],
         "lag_seconds": round(lag, 3) if math.isfinite(lag) else None,
-        "last_error": DIVERGED if state.phase is Phase.DIVERGED else context.problem,
+        "last_error": DIVERGED if state.phase is Phase.DIVERGED else context.last_error,
     }
 
 

@@ -81,9 +81,9 @@ def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> 
         agent = create_consul_agent(stanza.settings, os.environ)
     except ValueError as error:
         raise ConfigInvalid(f'ha_storage "consul": {error}') from error
-    seconds = max(stanza.settings.get("session_ttl") or SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN)
+    ttl_seconds = max(stanza.settings.get("session_ttl") or SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN)
     path = (stanza.settings.get("path") or "vault").strip("/")
-    return ConsulLock(agent, f"{path}/core/lock", config.api_addr or get_hostname(), is_active, seconds)
+    return ConsulLock(agent, f"{path}/core/lock", config.api_addr or get_hostname(), is_active, ttl_seconds)
 
 
 def create_private_directory(directory: Path) -> None:

@@ -1,4 +1,4 @@
-"""Offline storage migration: read the full state of a stopped storage, and fill an empty one."""
+"""Offline storage migration: export the full state of a stopped storage, and import it into an empty one."""
 
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -32,8 +32,8 @@ SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 class StorageTransfer:
     """Export and import for one storage type. All raise StorageError or ConfigInvalid without changing anything."""
 
-    state: Callable[[ServerConfig], AbstractAsyncContextManager[ExportedState]]
-    fill: Callable[[ServerConfig, ExportedState], Coroutine[Any, Any, None]]
+    open_state: Callable[[ServerConfig], AbstractAsyncContextManager[ExportedState]]
+    import_state: Callable[[ServerConfig, ExportedState], Coroutine[Any, Any, None]]
     require_empty: Callable[[ServerConfig], Coroutine[Any, Any, None]]
 
 

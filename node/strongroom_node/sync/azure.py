@@ -45,7 +45,7 @@ class KeyVaultSecrets:
         self._tags = tags
 
     async def put(self, name: str, value: str, _receipt: Receipt) -> None:
-        """Add a version to a secret. A soft-deleted secret of ours still occupies the name, and is recovered first."""
+        """Add a version to a secret. If this destination has soft-deleted it, recover it first: it holds the name."""
         await self._has_own_secret("secrets", name)
         body = {"value": value, "tags": self._tags}
         write = partial(
@@ -78,7 +78,7 @@ class KeyVaultSecrets:
         await self._azure.rest.close()
 
     async def _has_own_secret(self, collection: str, name: str) -> bool:
-        """Return whether a secret exists. Raises ForeignSecret if its current version lacks our tag."""
+        """Return whether a secret exists. Raises ForeignSecret if its current version lacks the owner tag."""
         try:
             secret = await self._azure.call_key_vault(
                 "GET", f"{self.url}/{collection}/{name}", operation="read a secret"

@@ -1,8 +1,8 @@
 """The client of GCP Secret Manager.
 
-With the permission `secretmanager.secrets.get`, the owner label proves that a secret is ours. Vault's list of
-permissions lacks it. The proof is then a conditional call: an update with the secret's stored etag or, if that is out
-of date, the destruction of our latest version with its etag.
+With the permission `secretmanager.secrets.get`, the owner label proves that this destination created a secret. Vault's
+list of permissions lacks it. The proof is then a conditional call: an update with the secret's stored etag or, if that
+is out of date, the destruction of the destination's latest version with its etag.
 """
 
 import base64
@@ -133,7 +133,7 @@ class SecretManager:
         await receipt.save(**_NO_RECEIPT | {"etag": convert_response(response, _Resource).etag})
 
     async def _find_own_secret(self, name: str, receipt: Receipt) -> bool:
-        """Return whether we have a secret with this name, and bring its labels and stored etag up to date."""
+        """Return whether this destination owns a secret with this name, and update its labels and stored etag."""
         try:
             response = await self._gcp.call("GET", f"{self._secrets_url}/{name}", operation="read a secret's labels")
         except CloudError as error:

@@ -41,7 +41,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     is_abandoned: bool = False
     """Whether the deletion leaves the remote secrets in place."""
     sweep_after: str | None = None
-    """While set, the task queues every association whose ID follows this one."""
+    """The cursor of a sweep, in which the task queues every association whose ID follows it; None without one."""
     is_sweep_forced: bool = False
     """Whether the sweep also sends the secrets that have not changed."""
 

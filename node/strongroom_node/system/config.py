@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
-from strongroom_node.sdk.fields import Bool, StringList, Text, WrittenName
+from strongroom_node.sdk.fields import Bool, CasePreservingName, StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -139,7 +139,7 @@ async def reload_subsystem(engine: "SystemEngine", request: Request) -> None:
         raise NotFound("unknown subsystem")
 
 
-_HEADER = {"header": WrittenName("Name of the header.")}
+_HEADER = {"header": CasePreservingName("Name of the header.")}
 
 PATHS = (
     Path(
@@ -188,7 +188,7 @@ PATHS = (
     Path(
         "config/state/sanitized",
         read=read_sanitized_config,
-        where=Where.OWN,
+        where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL,
         help="Show the configuration of this node without secrets.",
     ),
@@ -197,7 +197,7 @@ PATHS = (
         fields={"subsystem": Text("Subsystem to reload, such as license.")},
         update=reload_subsystem,
         sudo=True,
-        where=Where.OWN,
+        where=Where.LOCAL,
         help="Reload a subsystem's configuration.",
     ),
 )

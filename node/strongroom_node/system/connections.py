@@ -31,7 +31,7 @@ async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSys
         "error": system.error,
         "next_try": None if system.next_probe_time is None else format_timestamp(system.next_probe_time),
         "requests_waiting": system.requests_waiting,
-        "leases_waiting": await engine.components.expiration.systems.count_due(key),
+        "leases_waiting": await engine.components.expiration.revocation_queues.count_due(key),
     }
 
 

@@ -61,7 +61,7 @@ class _Reviewer:
     def describe(self, pending: PendingRequest) -> dict[str, Any]:
         """Format a request without its data."""
         approvers = self._approvals.approvers
-        approvers_by_factor = [approvers.list_counted(pending, factor) for factor in pending.factors]
+        approvers_by_factor = [approvers.list_counted_authorizations(pending, factor) for factor in pending.factors]
         is_approved = approvers.is_approved(pending, pending.factors)
         denial = pending.denial
         return {
@@ -124,7 +124,7 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
     store = components.approvals.store
     pending = store.find_by_accessor(request.get("accessor"))
     if pending is not None and tx is not None:
-        pending = store.get_in(tx, pending.key)
+        pending = store.get_in_transaction(tx, pending.key)
     if pending is None:
         raise BadRequest("invalid accessor")
     return pending
@@ -176,7 +176,7 @@ async def authorize_request(engine: "SystemEngine", request: Request) -> Respons
             raise BadRequest(f"a request can have at most {AUTHORIZATIONS_MAX} authorizations")
         else:
             pending = replace(pending, authorizations=(*pending.authorizations, caller))
-            store.put_in(tx, pending)
+            store.put_in_transaction(tx, pending)
             components.approvals.emit_event(tx, "authorize", pending, caller)
         is_approved = approvers.is_approved(pending, pending.factors)
     await tx.commit()
@@ -192,13 +192,13 @@ async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> 
     with store.view.transaction() as tx:
         pending = _find_pending(components, request, tx)
         if reviewer.is_requester(pending):
-            store.remove_in(tx, pending)
+            store.remove_in_transaction(tx, pending)
             components.approvals.emit_event(tx, "withdraw", pending, reviewer.participant)
         elif not reviewer.is_approver(pending):
             raise deny_request(request)
         elif pending.denial is None:
             pending = replace(pending, denial=reviewer.participant)
-            store.put_in(tx, pending)
+            store.put_in_transaction(tx, pending)
             components.approvals.emit_event(tx, "deny", pending, reviewer.participant)
     await tx.commit()
 

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.core.components import Components
-from strongroom_node.sdk.fields import Text, WrittenName
+from strongroom_node.sdk.fields import CasePreservingName, Text
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
@@ -65,7 +65,7 @@ PATHS = allow_in_namespaces(
         "locked-users/{mount_accessor}/unlock/{alias_identifier+}",
         fields={
             "mount_accessor": Text("Accessor of the mount."),
-            "alias_identifier": WrittenName("Name of the alias; not case-sensitive."),
+            "alias_identifier": CasePreservingName("Name of the alias; not case-sensitive."),
         },
         update=unlock_user,
         help="Unlock a user.",

@@ -36,7 +36,7 @@ PATHS = (
             "log_format": Text("standard or json.", query=True),
         },
         read=stream_log,
-        where=Where.OWN,
+        where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL,
         streams=True,
         help="Stream the log of this node.",

@@ -72,7 +72,7 @@ async def patch_namespace(engine: "SystemEngine", request: Request) -> Response:
         metadata = _validate_metadata({key: value for key, value in merged.items() if value is not None})
         return replace(record, custom_metadata=metadata)
 
-    return Response(data=_describe_namespace(engine, await descendants.change(name, merge)))
+    return Response(data=_describe_namespace(engine, await descendants.update_record(name, merge)))
 
 
 def _validate_metadata(metadata: dict[str, Any]) -> dict[str, str]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.rules import Policy
 from strongroom_node.sdk.errors import NotFound, format_multierror
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Text, WrittenName
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -128,7 +128,7 @@ def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> in
 
 
 _NAME = {"name": Text("Name of the policy.")}
-_CASE_INSENSITIVE_NAME = {"name": WrittenName("Name of the policy.")}
+_CASE_INSENSITIVE_NAME = {"name": CasePreservingName("Name of the policy.")}
 _TEXT = {"policy": Text("The policy in HCL or JSON, optionally base64-encoded.", max_length=BASE64_LENGTH_MAX)}
 
 PATHS = allow_in_namespaces(

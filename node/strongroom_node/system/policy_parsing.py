@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-async def run_by_size(
+async def run_in_thread_if_large(
     engine: "SystemEngine", policies: Iterable[Policy | StoredPolicy], work: Callable[..., T], *arguments: Any
 ) -> T:
     """Run work on policies inline, or on a thread if they are large."""
@@ -27,6 +27,6 @@ async def parse_policies(engine: "SystemEngine", stored: list[StoredPolicy]) -> 
     """Parse policies, on a thread if that is slow. Raises BadRequest."""
     unparsed = [policy for policy in stored if policy.policy is None]
     try:
-        return await run_by_size(engine, unparsed, lambda: tuple(policy.parse() for policy in stored))
+        return await run_in_thread_if_large(engine, unparsed, lambda: tuple(policy.parse() for policy in stored))
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None

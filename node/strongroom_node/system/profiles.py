@@ -83,7 +83,7 @@ def _declare_path(name: str) -> Path:
     if collect_profile is _profile_cpu:
         fields["seconds"] = Int(f"Sampling duration in seconds, at most {PROFILE_SECONDS_MAX}.", query=True)
     return Path(
-        f"pprof/{name}", fields=fields, read=read, where=Where.OWN, on_secondary=OnSecondary.LOCAL, help=summary
+        f"pprof/{name}", fields=fields, read=read, where=Where.LOCAL, on_secondary=OnSecondary.LOCAL, help=summary
     )
 
 
@@ -91,7 +91,7 @@ PATHS = (
     Path(
         "pprof",
         read=list_profiles,
-        where=Where.OWN,
+        where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL,
         help="List the available profiles.",
     ),

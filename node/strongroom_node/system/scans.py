@@ -31,7 +31,7 @@ class ScanScheduler:
 
     @asynccontextmanager
     async def run_slice(self, idle_factor: float = 0.0) -> AsyncIterator[None]:
-        """Wait for a turn, run the synchronous block, then idle for `idle_factor` times its duration."""
+        """Wait until no other slice runs, run the synchronous block, then idle for `idle_factor` times its duration."""
         async with self._lock:
             start = time.perf_counter()
             yield
@@ -48,7 +48,7 @@ class ScanScheduler:
                 else:
                     return
 
-    async def wait_for_turn(self) -> None:
+    async def yield_to_others(self) -> None:
         """Yield to other requests and scans, between slices that may have to await something themselves."""
         async with self._lock:
             await asyncio.sleep(0)

@@ -32,7 +32,7 @@ class SettingPosition(NamedTuple):
     """A setting's position in the response order: its mount, the index of its path declaration, and its name."""
 
     mount: str
-    number: int
+    path_index: int
     name: str
 
 
@@ -95,13 +95,13 @@ async def iter_auth_settings(
 async def _iter_settings(router: Router, after: SettingPosition | None) -> AsyncIterator[tuple[Route, Path, str]]:
     """Yield all settings in order, starting after the given position."""
     for route in sorted(router.iter_routes(), key=lambda route: route.mount.path):
-        for number, path in enumerate(route.table.paths):
+        for path_index, path in enumerate(route.table.paths):
             if not path.setting or route.mount.tainted:
                 continue
-            if after is not None and (route.mount.path, number) < after[:2]:
+            if after is not None and (route.mount.path, path_index) < after[:2]:
                 continue
             for name in await _list_setting_names(route, path):
-                if after is None or SettingPosition(route.mount.path, number, name) > after:
+                if after is None or SettingPosition(route.mount.path, path_index, name) > after:
                     yield route, path, name
 
 

@@ -37,9 +37,9 @@ class Section:
             raise Omitted("a record that it depends on is missing")
         return record
 
-    def scan(self, prefix: str = "", *, include_settled: bool = False) -> Iterator[Record]:
+    def scan(self, prefix: str = "", *, include_processed: bool = False) -> Iterator[Record]:
         """Yield the pending records at any depth below a prefix, in key order."""
-        return self.store.scan(self.prefix + prefix, include_settled=include_settled)
+        return self.store.scan(self.prefix + prefix, include_processed=include_processed)
 
     def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
         """Start an item, to use in a `with` block.
@@ -54,13 +54,13 @@ class Section:
         for record in self._select_pending(targets):
             with suppress(FormatInvalid):  # an unreadable record is omitted instead
                 record.peek()
-                self.store.settle(record.number, Outcome.OBSOLETE)
+                self.store.set_outcome(record.number, Outcome.OBSOLETE)
 
     def omit(self, path: str, reason: str, *targets: str | Record) -> int:
         """Omit pending records, selected as in `discard`, under one entry of the report. Return their number."""
         count = 0
         for record in self._select_pending(targets):
-            self.store.settle(record.number, Outcome.OMITTED)
+            self.store.set_outcome(record.number, Outcome.OMITTED)
             count += 1
         if count or not targets:
             self.report.add_omission(self.path + path, reason)
@@ -148,7 +148,7 @@ class Item:
     def report_write_time(self, time: float) -> None:
         """Report when the source wrote the item, in Unix seconds. The latest time shows the age of the backup."""
         report = self._section.report
-        report.newest_record = max(report.newest_record, time)
+        report.latest_write_time = max(report.latest_write_time, time)
 
     def defer(self, write: Callable[[Transaction], None]) -> None:
         """Call `write` in a transaction of its own if the item is carried, for data beyond one transaction's 8 MiB.
@@ -169,16 +169,16 @@ class Item:
         error = error or self._find_unread_fields()
         self.tx.__exit__(None if error is None else type(error), error, trace)
         if error is None:
-            self._settle(Outcome.CARRIED)
+            self._set_outcome(Outcome.CARRIED)
             self._complete()
         elif isinstance(error, Obsolete):
-            self._settle(Outcome.OBSOLETE)
+            self._set_outcome(Outcome.OBSOLETE)
         elif not is_item_error(error):
             return False
         elif self._is_essential:
             raise Omitted(f"{self.path}: {describe_item_error(error)}") from error
         else:
-            self._settle(Outcome.OMITTED)
+            self._set_outcome(Outcome.OMITTED)
             self.omission = describe_item_error(error)
             self._section.report.add_omission(self._section.path + self.path, self.omission)
         return True
@@ -189,10 +189,10 @@ class Item:
             return None
         return Omitted(f"it sets fields that are not supported: {', '.join(sorted(names)[:_REPORTED_FIELDS_MAX])}")
 
-    def _settle(self, outcome: Outcome) -> None:
+    def _set_outcome(self, outcome: Outcome) -> None:
         self.outcome = outcome
         for number in self._claimed_record_numbers:
-            self._section.store.settle(number, outcome)
+            self._section.store.set_outcome(number, outcome)
 
     def _complete(self) -> None:
         section = self._section

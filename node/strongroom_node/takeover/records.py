@@ -68,10 +68,10 @@ class SourceStore:
         self._directory = directory
         self._store = directory.create_store()
         self._report = report
-        self._settled_count = 0
+        self._processed_count = 0
         self._greatest_key = b""
         self.outcomes = bytearray()
-        self.on_progress: Callable[[int], None] = lambda _settled_count: None
+        self.on_progress: Callable[[int], None] = lambda _processed_count: None
 
     def add(self, key: bytes, stored: bytes) -> None:
         """Copy a record. Raises TakeoverFailed for an invalid or repeated key."""
@@ -96,12 +96,12 @@ class SourceStore:
         number, tail_bytes = _HEADER.unpack_from(packed)
         return Record(self, key, name or key, number, packed[_HEADER.size + tail_bytes :])
 
-    def scan(self, prefix: str, *, include_settled: bool = False) -> Iterator[Record]:
-        """Yield the pending records below a prefix, ordered by the first 479 bytes of their keys."""
+    def scan(self, prefix: str, *, include_processed: bool = False) -> Iterator[Record]:
+        """Yield the pending records below a prefix, or all of them, ordered by the first 479 bytes of their keys."""
         head = prefix.encode(errors="surrogateescape")[:_KEY_HEAD_BYTES]
         for short_key, packed in self._store.iter_records(head):
             number, tail_bytes = _HEADER.unpack_from(packed)
-            if include_settled or not self.outcomes[number]:
+            if include_processed or not self.outcomes[number]:
                 start = _HEADER.size + tail_bytes
                 key = (short_key[:_KEY_HEAD_BYTES] + packed[_HEADER.size : start]).decode(errors="surrogateescape")
                 if key.startswith(prefix):
@@ -109,26 +109,26 @@ class SourceStore:
 
     def has_records(self, prefix: str) -> bool:
         """Return whether any key starts with a prefix."""
-        return next(self.scan(prefix, include_settled=True), None) is not None
+        return next(self.scan(prefix, include_processed=True), None) is not None
 
     def decrypt(self, record: Record) -> bytes:
         """Decrypt a record. On failure, reports it as omitted under its key and raises FormatInvalid."""
         try:
             return self.keyring.decrypt(record.key.encode(errors="surrogateescape"), record.stored)
         except FormatInvalid as error:
-            self.settle(record.number, Outcome.OMITTED)
+            self.set_outcome(record.number, Outcome.OMITTED)
             self._report.add_omission(record.key, str(error))
             raise
 
-    def settle(self, number: int, outcome: Outcome) -> None:
+    def set_outcome(self, number: int, outcome: Outcome) -> None:
         """Set a record's outcome. An omission is final."""
         previous = self.outcomes[number]
         if previous != Outcome.OMITTED:
             self.outcomes[number] = outcome
         if not previous:
-            self._settled_count += 1
-            if not self._settled_count % _PROGRESS_INTERVAL_RECORDS:
-                self.on_progress(self._settled_count)
+            self._processed_count += 1
+            if not self._processed_count % _PROGRESS_INTERVAL_RECORDS:
+                self.on_progress(self._processed_count)
 
     def count_outcomes(self) -> dict[str, int]:
         """Return the `records` of the report."""

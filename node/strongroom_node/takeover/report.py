@@ -28,7 +28,7 @@ class Report:
     """An ordered set of paths with their reasons."""
     expired_leases: Counter[str] = field(default_factory=Counter)
     next_rotation: float = 0.0
-    newest_record: float = 0.0
+    latest_write_time: float = 0.0
 
     def add_omission(self, path: str, reason: str) -> None:
         """Report an omission. A path has one entry, with its first reason."""
@@ -42,13 +42,13 @@ class Report:
         """Report when a scheduled rotation is due, in Unix seconds."""
         self.next_rotation = min(self.next_rotation or time, time)
 
-    def mark(self) -> tuple[Counter[str], int, int, float]:
+    def create_savepoint(self) -> tuple[Counter[str], int, int, float]:
         """Return the current state, for `roll_back`."""
         return self.items.copy(), len(self.omitted), len(self.changed), self.next_rotation
 
-    def roll_back(self, mark: tuple[Counter[str], int, int, float]) -> None:
-        """Drop what the conversion of a mount has reported since `mark`."""
-        self.items, omitted_count, changed_count, self.next_rotation = mark
+    def roll_back(self, savepoint: tuple[Counter[str], int, int, float]) -> None:
+        """Drop what the conversion of a mount has reported since a savepoint."""
+        self.items, omitted_count, changed_count, self.next_rotation = savepoint
         self.omitted = dict(islice(self.omitted.items(), omitted_count))
         self.changed = dict(islice(self.changed.items(), changed_count))
 
@@ -60,7 +60,7 @@ class Report:
                 "version": source.version,
                 "cluster_name": source.cluster_name,
                 "raft_index": source.raft_index,
-                "newest_record": _format_time(self.newest_record),
+                "newest_record": _format_time(self.latest_write_time),
             },
             "records": records,
             "items": {kind: count for kind, count in sorted(self.items.items()) if count},

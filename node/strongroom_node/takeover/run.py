@@ -48,7 +48,7 @@ _LOG_INDEX_MIN: Final = 1000
 """The state must be ahead of an empty database, whose log grows by an entry with each attempt."""
 
 
-class ShowProgress(Protocol):
+class ProgressCallback(Protocol):
     """Receives a phase and its number of records so far, of a `total` that is 0 if it is unknown."""
 
     def __call__(self, phase: str, count: int, total: int, /) -> None:
@@ -66,7 +66,7 @@ class TakeoverOptions:
     source_config_paths: Sequence[str] = ()
     writes: bool = False
     consents: Container[str] = ()
-    on_progress: ShowProgress = lambda _phase, _count, _total: None
+    on_progress: ProgressCallback = lambda _phase, _count, _total: None
     now: Callable[[], float] = time.time
 
 
@@ -169,7 +169,7 @@ def _run_steps(
         if options.writes and not missing_consents:
             options.on_progress("Writing", 0, total)
             exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _LOG_INDEX_MIN), 1)
-            runner.run(transfer.fill(config, exported))
+            runner.run(transfer.import_state(config, exported))
     return result
 
 
@@ -199,7 +199,7 @@ def _convert(conversion: Conversion) -> dict[str, Any]:
 class _StateView:
     """A view of the converted state that releases mapped pages and reports progress."""
 
-    def __init__(self, state: ScratchStore, on_progress: ShowProgress) -> None:
+    def __init__(self, state: ScratchStore, on_progress: ProgressCallback) -> None:
         self._state = state
         self._on_progress = on_progress
 

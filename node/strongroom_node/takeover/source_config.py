@@ -12,7 +12,7 @@ from strongroom_node.config.sources import read_sources
 from strongroom_node.config.storage import decode_storage, describe_missing_login
 from strongroom_node.hcl import HCLError
 from strongroom_node.takeover.errors import TakeoverFailed
-from strongroom_node.takeover.sources.storages import READERS, Records
+from strongroom_node.takeover.sources.storages import READERS, RecordStream
 
 
 def load_source_config(paths: Sequence[str], environ: Mapping[str, str], *, needs_storage: bool) -> ServerConfig:
@@ -31,7 +31,7 @@ def load_source_config(paths: Sequence[str], environ: Mapping[str, str], *, need
     return apply_environment(ServerConfig(seals=tuple(seals), storage=storage), environ, set())
 
 
-def read_storage(config: ServerConfig, environ: Mapping[str, str], runner: Runner) -> Records:
+def read_storage(config: ServerConfig, environ: Mapping[str, str], runner: Runner) -> RecordStream:
     """Yield the records of the configured storage. Raises TakeoverFailed or ClusterError."""
     storage = config.storage
     if storage is None or storage.type not in READERS:

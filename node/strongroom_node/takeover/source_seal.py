@@ -61,7 +61,7 @@ async def _decrypt_transit(seal: Any, blob: SealBlob) -> bytes:
 
 
 async def _decrypt_envelope(seal: Any, blob: SealBlob) -> bytes:
-    decrypt: Callable[[WrappedKey], Awaitable[bytes]] = seal.service.decrypt_foreign
+    decrypt: Callable[[WrappedKey], Awaitable[bytes]] = seal.service.decrypt_for_takeover
     if blob.mechanism == _MECHANISM_DIRECT:
         return await decrypt(WrappedKey(blob.key_id, blob.ciphertext))
     if blob.mechanism != _MECHANISM_ENVELOPE:
@@ -86,7 +86,7 @@ async def _decrypt_pkcs11(seal: Any, blob: SealBlob) -> bytes:
         key_id = bytes.fromhex(hex_id)
     except ValueError:
         raise FormatInvalid("its key ID is not in OpenBao's format") from None
-    plaintext: bytes = await seal.service.decrypt_foreign(label, key_id, blob.iv + blob.ciphertext)
+    plaintext: bytes = await seal.service.decrypt_for_takeover(label, key_id, blob.iv + blob.ciphertext)
     return plaintext
 
 

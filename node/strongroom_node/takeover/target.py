@@ -61,7 +61,7 @@ class TargetStore:
         self.runner = runner
         self._log = _ImmediateLog(store)
         self.barrier = barrier = Barrier(store, self._log, now)
-        barrier.checked = RecordCache(_CACHE_BYTES_MAX)
+        barrier.record_cache = RecordCache(_CACHE_BYTES_MAX)
         host = HostServices()
         audit = AuditManager(barrier, None, dict, _reject_external_change, now, host.audit_rules).broker
         self._services = NodeServices(

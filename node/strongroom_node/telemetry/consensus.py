@@ -45,7 +45,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "raft.verify_leader": lambda: stats.read_rounds,
     }
     metrics.watched += [(name, WatchedSummary(ring, _MILLISECONDS_PER_SECOND)) for name, ring in durations.items()]
-    metrics.watched.append(("raft.apply.writes", WatchedSummary(store.group.batches)))
+    metrics.watched.append(("raft.apply.writes", WatchedSummary(store.group_commit.batch_sizes)))
     metrics.watched += [(name, WatchedCounter(read)) for name, read in counts.items()]
     metrics.readings.append(lambda: _collect_readings(cluster, store, is_active()))
 
@@ -55,7 +55,7 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
     log = store.log
     yield MetricReading("ha.rpc.client.forward.in_flight", store.peer_connections.forwarded_waiting)
     yield MetricReading("ha.rpc.server.forward.in_flight", store.peer_connections.forwarded_running)
-    yield MetricReading("raft.apply.waiting", store.group.waiting)
+    yield MetricReading("raft.apply.waiting", store.group_commit.queued_count)
     yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
     yield MetricReading("raft.disk.full", 1.0 if log.core.space.disk_status else 0.0)
     yield MetricReading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.sync_entries))

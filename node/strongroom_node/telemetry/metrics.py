@@ -53,9 +53,9 @@ class MetricsSettings:
     allows_by_default: bool = True
     filters: tuple[str, ...] = ()
     series_max: int = 500
-    prometheus_seconds: float = 86_400.0
+    prometheus_retention_seconds: float = 86_400.0
     """0 disables the Prometheus format."""
-    usage_seconds: float = 600.0
+    usage_period_seconds: float = 600.0
     """0 disables the usage gauges."""
     lease_bucket_seconds: float = 3600.0
     lease_buckets: int = 168
@@ -117,17 +117,19 @@ class Metrics:
         """Record a completed request. `response` is None if it failed."""
         mount = request.mount
         if mount is None:
-            self.request(seconds, "", request.operation)
+            self.record_request(seconds, "", request.operation)
             return
         declaration = request.declaration
         is_login = mount.is_auth and declaration is not None and declaration.unauthenticated
         path = TENANT_MOUNTS if request.namespace else mount.path
-        self.request(seconds, path, request.operation, is_login)
+        self.record_request(seconds, path, request.operation, is_login)
         auth = response.auth if response is not None else None
         if auth is not None and auth.client_token and mount.is_auth and not request.relative.startswith("renew"):
             self.record_token_created(mount.type, path, auth.lease_duration, auth.token_type)
 
-    def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
+    def record_request(
+        self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
+    ) -> None:
         """Record a request's duration. `mount_path` is empty if no mount handled it."""
         milliseconds = seconds * _MILLISECONDS_PER_SECOND
         (self._logins if is_login else self._requests).observe(milliseconds)
@@ -229,7 +231,7 @@ class Metrics:
         if not requested_format and accept.startswith(_OPEN_METRICS):
             requested_format = "prometheus"
         if requested_format == "prometheus":
-            if not self.settings.prometheus_seconds:
+            if not self.settings.prometheus_retention_seconds:
                 return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
             text = render_prometheus(self.collect_families()) + render_process_metrics(self._pids())
             return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)

@@ -27,26 +27,26 @@ Stack = tuple[StackFrame, ...]
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """Sample values by stack. `kinds` holds the name and unit of each value; the last is the primary one."""
+    """Sample values by stack. `sample_types` holds the name and unit of each value; the last is the primary one."""
 
-    kinds: tuple[tuple[str, str], ...]
+    sample_types: tuple[tuple[str, str], ...]
     stacks: Mapping[Stack, tuple[int, ...]]
     period: int = 0
-    """The sampling period in the unit of the last kind; 0 if the profile is not sampled."""
+    """The sampling period in the unit of the last sample type; 0 if the profile is not sampled."""
     duration_nanoseconds: int = 0
 
 
 def format_text(profile: Profile) -> str:
     """Format the stacks as text, highest values first."""
-    lines = [" ".join(f"{name}/{unit}" for name, unit in profile.kinds)]
+    lines = [" ".join(f"{name}/{unit}" for name, unit in profile.sample_types)]
     for stack, values in sorted(profile.stacks.items(), key=lambda item: (item[1][::-1], item[0]), reverse=True):
         lines += ["", " ".join(map(str, values))]
         lines += [f"    {frame.function}{f'  {frame.file}:{frame.line}' if frame.file else ''}" for frame in stack]
     return "\n".join(lines) + "\n"
 
 
-def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
-    """Encode a gzip-compressed `Profile` message. `at_nanoseconds` is Unix time."""
+def encode_pprof(profile: Profile, time_nanoseconds: int) -> bytes:
+    """Encode a gzip-compressed `Profile` message. `time_nanoseconds` is Unix time."""
     string_table: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
     frame_ids: dict[StackFrame, int] = {}
@@ -57,7 +57,7 @@ def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
     def encode_value_type(value_type: tuple[str, str]) -> bytes:
         return _encode_int_field(1, intern_string(value_type[0])) + _encode_int_field(2, intern_string(value_type[1]))
 
-    parts = [_encode_bytes_field(1, encode_value_type(value_type)) for value_type in profile.kinds]
+    parts = [_encode_bytes_field(1, encode_value_type(value_type)) for value_type in profile.sample_types]
     for stack, values in profile.stacks.items():
         location_ids = [frame_ids.setdefault(frame, len(frame_ids) + 1) for frame in stack]
         parts.append(_encode_bytes_field(2, _encode_packed_field(1, location_ids) + _encode_packed_field(2, values)))
@@ -73,12 +73,12 @@ def encode_pprof(profile: Profile, at_nanoseconds: int) -> bytes:
         )
         parts.append(_encode_bytes_field(5, _encode_int_field(1, number) + function_fields))
     period = (
-        _encode_bytes_field(11, encode_value_type(profile.kinds[-1])) + _encode_int_field(12, profile.period)
+        _encode_bytes_field(11, encode_value_type(profile.sample_types[-1])) + _encode_int_field(12, profile.period)
         if profile.period
         else b""
     )
     parts += [_encode_bytes_field(6, text.encode(errors="replace")) for text in string_table]
-    parts += [_encode_int_field(9, at_nanoseconds), _encode_int_field(10, profile.duration_nanoseconds), period]
+    parts += [_encode_int_field(9, time_nanoseconds), _encode_int_field(10, profile.duration_nanoseconds), period]
     return gzip.compress(b"".join(parts), 6, mtime=0)
 
 

@@ -275,7 +275,9 @@ async def expire_vault_keys(engine: TokenEngine) -> float:
 
 _CREATE: Final[dict[str, Field]] = {
     "id": Text("Custom token ID; requires root or sudo."),
-    "policies": StringList("Policies of the token; defaults to the caller's.", of="/sys/policies/acl", common=True),
+    "policies": StringList(
+        "Policies of the token; defaults to the caller's.", values_from="/sys/policies/acl", common=True
+    ),
     "meta": KeyValue("Metadata that is written to the audit log."),
     "display_name": Text("A name for the token.", common=True),
     "type": Text("Type of the token: service or batch.", options=("service", "batch")),

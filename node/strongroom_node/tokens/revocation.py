@@ -27,7 +27,7 @@ STEPS_MAX: Final = 64
 """Approximate number of records that one transaction touches. It blocks other requests for about a millisecond."""
 
 
-OpenTree = Callable[[str], "TokenTree | None"]
+FindTree = Callable[[str], "TokenTree | None"]
 """Returns the token tree of a namespace by its ID, or None if the namespace is deleted or being deleted."""
 
 
@@ -36,16 +36,16 @@ class _Revocation(NamedTuple):
 
     tree: "TokenTree"
     key: str
-    link: str = ""
+    index_key: str = ""
     parent_tree: "TokenTree | None" = None
 
 
 class TokenTree:
     """The tree of parent and child tokens, and its revocation."""
 
-    def __init__(self, scope: Scope, index: LeaseIndex, now: Callable[[], float], open_tree: OpenTree) -> None:
+    def __init__(self, scope: Scope, index: LeaseIndex, now: Callable[[], float], find_tree: FindTree) -> None:
         self._view = scope.view("token/")
-        self._open_tree = open_tree
+        self._find_tree = find_tree
         self._index = index
         self._cubbyholes = scope.view("cubbyhole/")
         self._now = now
@@ -67,13 +67,13 @@ class TokenTree:
 
     def _revoke_next(self, tx: Transaction, stack: list[_Revocation], steps: int) -> int:
         """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost."""
-        _, key, link, parent_tree = stack[-1]
+        _, key, index_key, parent_tree = stack[-1]
         children = tx.list_page(f"parent/{key}", limit=steps)
         if children:
-            cost = self._mark_revoked(tx, key, "tree", is_root=parent_tree is None)
+            cost = self._mark_revoked(tx, key, "tree", is_tree_root=parent_tree is None)
             for child in children:
                 child_key, _, namespace_id = child.partition(".")
-                tree = self._open_tree(namespace_id) if namespace_id else self
+                tree = self._find_tree(namespace_id) if namespace_id else self
                 if tree is None:
                     tx.delete(f"parent/{key}/{child}")
                     cost += 1
@@ -84,7 +84,7 @@ class TokenTree:
         if is_deleted:
             stack.pop()
             if parent_tree is not None:
-                tx.at(parent_tree._view).delete(link)  # noqa: SLF001
+                tx.at(parent_tree._view).delete(index_key)  # noqa: SLF001
         return cost
 
     async def revoke_orphan(self, key: str) -> None:
@@ -98,18 +98,18 @@ class TokenTree:
                     if child not in shadows:
                         self._orphan_child(tx, key, child)
                 if shadows or len(children) == STEPS_MAX:
-                    self._mark_revoked(tx, key, "spare", is_root=True)
+                    self._mark_revoked(tx, key, "spare", is_tree_root=True)
                 else:
                     _, is_deleted = self._delete_token(tx, key, STEPS_MAX)
                     if not is_deleted:
-                        self._mark_revoked(tx, key, "spare", is_root=True)
+                        self._mark_revoked(tx, key, "spare", is_tree_root=True)
             await tx.commit()
             for shadow in shadows:
                 await self._revoke_orphan_shadow(key, shadow)
         self._index.notify_due()
 
     async def _revoke_orphan_shadow(self, key: str, name: str) -> None:
-        if (tree := self._open_tree(name.partition(".")[2])) is not None:
+        if (tree := self._find_tree(name.partition(".")[2])) is not None:
             await tree.revoke_orphan(key)
         with self._view.transaction() as tx:
             tx.delete(f"parent/{key}/{name}")
@@ -125,18 +125,18 @@ class TokenTree:
         if packed is not None:
             tx.put("id/" + child, encode_entry(replace(decode_entry(packed), parent="")))
 
-    def _mark_revoked(self, tx: Transaction, key: str, mode: str, *, is_root: bool) -> int:
+    def _mark_revoked(self, tx: Transaction, key: str, mode: str, *, is_tree_root: bool) -> int:
         """Mark a token as revoked, so that it is rejected from now on. Return the cost.
 
-        Only the root of a revocation is scheduled in the expiration index, because its descendants are reachable from
-        it.
+        `mode` is "tree" to revoke its children too, or "spare" to orphan them. Only the root of a revocation is
+        scheduled in the expiration index, because its descendants are reachable from it.
         """
         packed = tx.get("id/" + key)
         entry = None if packed is None else decode_entry(packed)
         if entry is None or entry.revoked:
             return 1
         revoked_entry = replace(entry, revoked=mode)
-        if is_root:
+        if is_tree_root:
             self._index.set_due(tx, build_due_name(entry), entry.due, DUE_IMMEDIATELY, key)
             revoked_entry = replace(revoked_entry, due=DUE_IMMEDIATELY)
         tx.put("id/" + key, encode_entry(revoked_entry))
@@ -150,13 +150,13 @@ class TokenTree:
         """
         cost = self._index.expire_token_leases(tx, key, self._now(), steps)
         if cost >= steps:
-            self._mark_revoked(tx, key, "tree", is_root=True)
+            self._mark_revoked(tx, key, "tree", is_tree_root=True)
             return cost, False
         remaining_steps = steps - cost
         cubbyhole_key_count = tx.at(self._cubbyholes).delete_tree(key, remaining_steps)
         cost += cubbyhole_key_count + 1
         if cubbyhole_key_count >= remaining_steps:
-            self._mark_revoked(tx, key, "tree", is_root=True)
+            self._mark_revoked(tx, key, "tree", is_tree_root=True)
             return cost, False
         packed = tx.get("id/" + key)
         if packed is None:

@@ -68,10 +68,10 @@ ROLES: Final = Records("role/", TokenRole, field="role_name", key=str, view=attr
 FIELDS: Final[dict[str, Field]] = {
     "role_name": Text("Name of the role"),
     "allowed_policies": StringList(
-        "Policies that tokens may have; others are rejected.", of="/sys/policies/acl", common=True
+        "Policies that tokens may have; others are rejected.", values_from="/sys/policies/acl", common=True
     ),
     "allowed_policies_glob": StringList("Glob patterns of policies that tokens may have."),
-    "disallowed_policies": StringList("Policies that tokens may not have.", of="/sys/policies/acl"),
+    "disallowed_policies": StringList("Policies that tokens may not have.", values_from="/sys/policies/acl"),
     "disallowed_policies_glob": StringList("Glob patterns of policies that tokens may not have."),
     "allowed_entity_aliases": StringList("Entity aliases that may be requested; * matches any characters."),
     "orphan": Bool("Whether tokens are orphans."),

@@ -28,7 +28,7 @@ from strongroom_node.tokens.record import (
     exists,
     is_alive,
 )
-from strongroom_node.tokens.revocation import OpenTree, TokenTree
+from strongroom_node.tokens.revocation import FindTree, TokenTree
 from strongroom_node.tokens.ttl import GrantedTTL
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -53,7 +53,7 @@ class TokenStore:
         index: LeaseIndex,
         now: Callable[[], float],
         namespace: Namespace = ROOT_NAMESPACE,
-        open_tree: OpenTree = lambda _namespace_id: None,
+        find_tree: FindTree = lambda _namespace_id: None,
     ) -> None:
         self.now = now
         self.namespace = namespace
@@ -62,7 +62,7 @@ class TokenStore:
         self._index = index
         self._view = scope.view("token/")
         self._entries = self._view.within("id/")
-        self._tree = TokenTree(scope, index, now, open_tree)
+        self._tree = TokenTree(scope, index, now, find_tree)
         self._lineage: Sequence[StorageView] = (self._view,)
         """The `token/` views from the root namespace's down to this one."""
         self._salt = b""
@@ -196,7 +196,7 @@ class TokenStore:
 
     def _lookup_vault_batch(self, token: str) -> TokenEntry | None:
         claims = self._decrypt_vault_batch(token)
-        if claims is None or not claims.is_ordinary:
+        if claims is None or not claims.is_acceptable:
             return None
         entry = replace(claims.entry, key=self.compute_key(token))
         if not claims.parent_token:
@@ -212,7 +212,7 @@ class TokenStore:
         keys = self._lineage[0].get_checked(vault_tokens.KEYS_PATH, vault_tokens.decode_keys)
         if keys is None or keys.expire_time <= self.now():
             return None
-        claims = vault_tokens.decrypt_batch_token(keys.terms, token)
+        claims = vault_tokens.decrypt_batch_token(keys.keys_by_term, token)
         if (
             claims is None
             or claims.entry.namespace != self._home
@@ -243,15 +243,15 @@ class TokenStore:
     # --- creating
 
     async def create(self, draft: TokenEntry, *, token: str = "", has_lease: bool = True) -> tuple[str, TokenEntry]:
-        """Create a service or batch token. See `create_in`."""
+        """Create a service or batch token. See `create_in_transaction`."""
         if draft.type == "batch":
             return self._create_batch(draft)
         with self._view.transaction() as tx:
-            token_and_entry = self.create_in(tx, draft, token=token, has_lease=has_lease)
+            token_and_entry = self.create_in_transaction(tx, draft, token=token, has_lease=has_lease)
         await tx.commit()
         return token_and_entry
 
-    def create_in(
+    def create_in_transaction(
         self, tx: Transaction, draft: TokenEntry, *, token: str = "", has_lease: bool = True
     ) -> tuple[str, TokenEntry]:
         """Create a service token in the caller's transaction. Return the token and its entry.
@@ -286,7 +286,7 @@ class TokenStore:
         self._put_records(token_tx, entry)
         return token, entry
 
-    def import_in(self, tx: Transaction, entry: TokenEntry) -> None:
+    def import_in_transaction(self, tx: Transaction, entry: TokenEntry) -> None:
         """Store another cluster's token, whose key is from `compute_key`. Its parent must be stored already."""
         if entry.parent:
             self.link_owner(tx, entry.parent)
@@ -442,7 +442,7 @@ class TokenStore:
         """Revoke one token and turn its children into orphans."""
         await self._tree.revoke_orphan(key)
 
-    def remove_in(self, tx: Transaction, key: str) -> None:
+    def remove_in_transaction(self, tx: Transaction, key: str) -> None:
         """Revoke a token that can have neither children nor leases, in the caller's transaction (a wrapping token)."""
         self._tree.remove(tx.at(self._view), key)
 

@@ -49,7 +49,7 @@ _Message = dict[int, list[WireValue]]
 class VaultBatchKeys(msgspec.Struct, frozen=True):
     """The keys of the old barrier by their terms, and when the last batch token expires, in Unix seconds."""
 
-    terms: dict[int, bytes]
+    keys_by_term: dict[int, bytes] = msgspec.field(name="terms")
     expire_time: float
 
     def __repr__(self) -> str:
@@ -84,7 +84,7 @@ class VaultBatchToken:
         return f"<VaultBatchToken at {self.entry.path}>"
 
     @property
-    def is_ordinary(self) -> bool:
+    def is_acceptable(self) -> bool:
         """Return whether a `TokenEntry` holds all of the token's restrictions, and its policies can be assigned.
 
         Vault issues no batch token with the root policy, so such a token was forged with the keys in an old backup.
@@ -121,13 +121,13 @@ def normalize_batch_prefix(token: str) -> str:
     return "hv" + token if token.startswith(_LEGACY_BATCH_PREFIX) else token
 
 
-def decrypt_batch_token(terms: Mapping[int, bytes], token: str) -> VaultBatchToken | None:
+def decrypt_batch_token(keys_by_term: Mapping[int, bytes], token: str) -> VaultBatchToken | None:
     """Decrypt a batch token, or return None if the old cluster did not issue it. The caller must check for expiry."""
     if not token.startswith(BATCH_PREFIXES):
         return None
     try:
         frame = decode_frame(token.split(".", 2)[1])
-        key = terms.get(int.from_bytes(frame[:_VERSION_OFFSET]))
+        key = keys_by_term.get(int.from_bytes(frame[:_VERSION_OFFSET]))
         # Version 1 is the frame of stored records without associated data, which must not pass as tokens.
         if key is None or frame[_VERSION_OFFSET:_NONCE_OFFSET] != b"\x02":
             return None

@@ -91,7 +91,7 @@ def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callabl
         raise VerificationFailed(FailureReason.WRONG_KEY, "the root key does not decrypt the keyring") from error
     except (BarrierUninitialized, FrameInvalid, StoreCorrupt) as error:
         raise VerificationFailed(FailureReason.CORRUPT, f"the snapshot cannot be unsealed: {error}") from error
-    if not is_authenticated_by(root_key, contents.sums, contents.sealed):
+    if not is_authenticated_by(root_key, contents.sums, contents.sealed_sums):
         message = "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
         raise VerificationFailed(FailureReason.MODIFIED, message)
 

@@ -51,7 +51,7 @@ class Watch:
         self,
         registry: "WatchRegistry",
         token: str,
-        seconds: float,
+        timeout_seconds: float,
         check: Callable[[Pacer], Awaitable[Result | None]],
         encode: Callable[[Result], bytes],
         *,
@@ -63,13 +63,18 @@ class Watch:
         `token` is the caller's salted ID, which is the same for each form of a token. `size` is the total length of the
         watched paths. `tenant` is the top-level namespace's name, or "" for root.
         """
-        self.token, self.check, self.size, self.tenant = token, check, size, tenant
+        self.token = token
+        self.check = check
+        self.size = size
+        self.tenant = tenant
         self.result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         self.task: asyncio.Task[Any] | None = None
         """The task that serves the request, once the watch is registered."""
         self.node_state: NodeState | None = None
         """The node's cluster state when the watch was registered."""
-        self._registry, self._seconds, self._encode = registry, seconds, encode
+        self._registry = registry
+        self._timeout_seconds = timeout_seconds
+        self._encode = encode
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield keep-alive spaces, then the result. Raises TooManyRequests or Unavailable before the first chunk."""
@@ -79,7 +84,7 @@ class Watch:
             self._registry.add(self)
             if self._registry.written_index != written_index:  # the check may have missed a write between its slices
                 self._registry.notify_write(self._registry.written_index)
-            deadline = time.monotonic() + self._seconds
+            deadline = time.monotonic() + self._timeout_seconds
             while not self.result.done() and (remaining := deadline - time.monotonic()) > 0:
                 yield b" "
                 await asyncio.wait((self.result,), timeout=min(remaining, KEEPALIVE_SECONDS))
@@ -205,13 +210,13 @@ class WatchRegistry:
             self._has_new_writes.set()
 
     def close(self, reason: str) -> None:
-        """End all watches, and reject new ones until `run` starts again."""
+        """Terminate all watches, and reject new ones until `run` starts again."""
         self._get_node_state = None
         self.indexes.clear()
-        self.end_all(reason)
+        self.terminate_all(reason)
 
     async def run(self, node_state: Callable[[], NodeState]) -> None:
-        """Check the watches after each write, and end them when their clients should retry on another node."""
+        """Check the watches after each write, and terminate them when their clients should retry on another node."""
         self._get_node_state = node_state
         try:
             while True:
@@ -219,7 +224,7 @@ class WatchRegistry:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
                     async with asyncio.timeout(_TICK_SECONDS):
                         await self._has_new_writes.wait()
-                self._end_outdated_watches(node_state())
+                self._terminate_outdated_watches(node_state())
                 if self._has_new_writes.is_set():
                     self._has_new_writes.clear()
                     await asyncio.sleep(
@@ -228,13 +233,13 @@ class WatchRegistry:
         finally:
             self.close(SEALED)
 
-    def end_all(self, reason: str) -> None:
-        """End all pending watches with the given reason."""
+    def terminate_all(self, reason: str) -> None:
+        """Terminate all pending watches with the given reason."""
         for watch in self._watches.values():
             watch.complete(build_empty_result(reason))
 
-    def _end_outdated_watches(self, current_state: NodeState) -> None:
-        """End the watches that a change of cluster state invalidates, but not those registered after the change."""
+    def _terminate_outdated_watches(self, current_state: NodeState) -> None:
+        """Terminate the watches that a change of cluster state invalidates, but not those registered after it."""
         for watch in self._watches.values():
             if watch.node_state is not None and (reason := find_end_reason(watch.node_state, current_state)):
                 watch.complete(build_empty_result(reason))

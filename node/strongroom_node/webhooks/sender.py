@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.core.services import NodeServices
 from strongroom_node.events.log import LoggedEvent
-from strongroom_node.sdk.web import WebClient, WebFailed
+from strongroom_node.sdk.web import WebClient, WebRequestFailed
 from strongroom_node.webhooks.message import build_headers, encode_body
 from strongroom_node.webhooks.store import STATES, LoadedWebhook, WebhookStore, dequeue
 
@@ -42,7 +42,7 @@ async def post_event(node: NodeServices, client: WebClient, webhook: LoadedWebho
     headers = build_headers(logged.event.id, int(now), body, settings.list_keys(now))
     try:
         response = await client.send_request("POST", settings.url, headers=headers, body=body, tls=webhook.tls)
-    except WebFailed as error:
+    except WebRequestFailed as error:
         return Attempt(0, str(error))
     if 200 <= response.status < 300:
         return Attempt(response.status)

@@ -22,10 +22,10 @@ from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, ServerLog
 from strongroom_node.telemetry.watchdog import STALL_METRIC
 from strongroom_node.workers.messages import (
+    AUDIT_RECORDS,
     LOG_MESSAGE,
-    LOST,
     NODE_REQUEST,
-    RECORDS,
+    RECORDS_LOST_FIELD,
     REPORT,
     ROOT_KEY,
     SETTINGS,
@@ -51,16 +51,21 @@ class WorkerHandlers:
     """Serves a node's workers. What a worker forwards is trusted as if this process had received it."""
 
     def __init__(
-        self, core: "Core", listeners: Sequence[Listener], log: ServerLog, store: str, locks_memory: Callable[[], bool]
+        self,
+        core: "Core",
+        listeners: Sequence[Listener],
+        log: ServerLog,
+        store_directory: str,
+        locks_memory: Callable[[], bool],
     ) -> None:
         """Register the handlers.
 
-        `store` is the directory of the live store. `locks_memory` returns whether this process locked its memory.
+        `store_directory` holds the live store. `locks_memory` returns whether this process locked its memory.
         """
         self._core = core
         self._listeners = listeners
         self._log = log
-        self._store = store
+        self._store_directory = store_directory
         self._locks_memory = locks_memory
         self._handlers_by_kind: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             REQUEST[KIND]: self._handle_request,
@@ -69,7 +74,7 @@ class WorkerHandlers:
             ROOT_KEY[KIND]: self._export_root_key,
             SETTINGS[KIND]: self._build_settings_response,
             REPORT[KIND]: self._record_report,
-            RECORDS[KIND]: self._store_audit_records,
+            AUDIT_RECORDS[KIND]: self._store_audit_records,
         }
 
     async def handle_message(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
@@ -119,7 +124,7 @@ class WorkerHandlers:
         core = self._core
         startup_settings = StartupSettings(
             core.components.barrier.keys.root_key(),
-            self._store,
+            self._store_directory,
             serialize_core_config(core.config),
             self._collect_settings(),
             self._locks_memory(),
@@ -143,7 +148,7 @@ class WorkerHandlers:
         try:
             await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
         except RecordLost as error:
-            return ForwardedResponse({LOST: truncate_reason(str(error))}, b"")
+            return ForwardedResponse({RECORDS_LOST_FIELD: truncate_reason(str(error))}, b"")
         return _EMPTY_RESPONSE
 
     async def _record_report(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
@@ -152,7 +157,7 @@ class WorkerHandlers:
         process.missed_reports, process.in_flight = 0, report.in_flight
         for mount, operation, is_login, durations in report.handled:
             for seconds in durations:
-                self._core.components.metrics.request(seconds, mount, operation, is_login)
+                self._core.components.metrics.record_request(seconds, mount, operation, is_login)
         for milliseconds in report.stalls:
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
         await self._core.usage.accept_worker_counters(report.usage)

@@ -9,7 +9,7 @@ import msgspec
 
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.gateway import KIND
-from strongroom_node.http.server.acceptor import Peer
+from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
 STARTUP: Final = {KIND: "orders"}
@@ -27,10 +27,10 @@ REPORT: Final = {KIND: "report"}
 REPORT_INTERVAL_SECONDS: Final = 1.0
 """Interval between a worker's reports."""
 
-RECORDS: Final = {KIND: "records"}
-"""Audit records with their device IDs. The response follows once they are stored, or has a `LOST` header."""
+AUDIT_RECORDS: Final = {KIND: "records"}
+"""Audit records with their device IDs. The response follows once they are stored, or has `RECORDS_LOST_FIELD`."""
 
-LOST: Final = "lost"
+RECORDS_LOST_FIELD: Final = "lost"
 
 NODE_REQUEST: Final = {KIND: "tell"}
 """A request for node status or a key ceremony: listener index, method, headers, path, query and body."""
@@ -115,7 +115,7 @@ def serialize_listener(settings: ListenerSettings) -> dict[str, Any]:
     return encoded
 
 
-_TYPES: Final = get_type_hints(ListenerSettings)
+_LISTENER_FIELD_TYPES: Final = get_type_hints(ListenerSettings)
 
 
 def deserialize_listener(encoded: dict[str, Any]) -> ListenerSettings:
@@ -123,19 +123,19 @@ def deserialize_listener(encoded: dict[str, Any]) -> ListenerSettings:
     forwarded = encoded.pop("forwarded_for")
     networks = tuple(ip_network(network) for network in forwarded.pop("authorized"))
     fields = {
-        name: msgspec.convert(value, _TYPES[name], dec_hook=lambda kind, text: kind(text))
+        name: msgspec.convert(value, _LISTENER_FIELD_TYPES[name], dec_hook=lambda kind, text: kind(text))
         for name, value in encoded.items()
         if value is not None
     }
     return ListenerSettings(**fields, forwarded_for=ForwardedFor(networks, **forwarded))
 
 
-def encode_connection(listener: int, peer: Peer) -> bytes:
+def encode_connection(listener: int, peer: ClientAddress) -> bytes:
     """Encode the message that hands over a connection."""
     return CONNECTION.pack(b"c", listener, peer[1]) + peer[0].encode()
 
 
-def decode_connection(message: bytes) -> tuple[int, Peer]:
+def decode_connection(message: bytes) -> tuple[int, ClientAddress]:
     """Decode a connection message into the listener index and the client's address."""
     _, listener, port = CONNECTION.unpack_from(message)
     return listener, (message[CONNECTION.size :].decode(), port)

@@ -47,7 +47,7 @@ from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_typ
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
-from strongroom_node.workers.messages import LOST, NODE_REQUEST, RECORDS, WorkerReport
+from strongroom_node.workers.messages import AUDIT_RECORDS, NODE_REQUEST, RECORDS_LOST_FIELD, WorkerReport
 from strongroom_storage.errors import NotActive, StorageError
 
 _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
@@ -108,7 +108,7 @@ class WorkerMetrics(Metrics):
         """Record a stall of the event loop for the next report."""
         self._stalls.append(milliseconds)
 
-    def report(self, in_flight: dict[str, Any]) -> WorkerReport:
+    def take_report(self, in_flight: dict[str, Any]) -> WorkerReport:
         """Return and reset the metrics collected since the last report."""
         handled, self._handled = self._handled, {}
         stalls, self._stalls = self._stalls, []
@@ -134,9 +134,9 @@ def build_pipeline(
     """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
 
     async def send_audit_records(records: bytes) -> None:
-        response = await sender.forward("", "", RECORDS, records, AUDIT_TIMEOUT_SECONDS)
+        response = await sender.forward("", "", AUDIT_RECORDS, records, AUDIT_TIMEOUT_SECONDS)
         if response.header:
-            raise RecordLost(response.header.get(LOST, ""))
+            raise RecordLost(response.header.get(RECORDS_LOST_FIELD, ""))
 
     settings = ClusterSettings(mirror.barrier)
     audit = AuditBroker(
@@ -204,8 +204,8 @@ class WorkerResponder(Responder):
         ):
             if not head.supports_chunked:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
-            start = serialize_request(head, body if upload is None else None)
-            return self._pass_through(connection, start + connection.detach_transport())
+            serialized_request = serialize_request(head, body if upload is None else None)
+            return self._pass_through(connection, serialized_request + connection.detach_transport())
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._poll_changes()
         return super().start_response(head, body, connection, upload)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_client.common.backoff import Backoff
-from strongroom_node.http.server.acceptor import Peer
+from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS, encode_connection
 from strongroom_node.workers.process import WorkerProcess
@@ -48,13 +48,13 @@ class WorkerPool:
         self._processes: list[WorkerProcess] = []
         self._connection_count = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        core.cluster.add_change_listener(self._publish_sole_writer_era)
+        core.cluster.add_change_listener(self._publish_standalone_era)
 
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""
         await self.may_start.wait()
         await asyncio.sleep(START_DELAY_SECONDS)
-        self._publish_sole_writer_era()
+        self._publish_standalone_era()
         try:
             await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
         finally:
@@ -83,10 +83,10 @@ class WorkerPool:
         """Return the workers' process IDs."""
         return [process.pid for process in self._processes]
 
-    def assign_connection(self, listener: int, client: socket.socket, peer: Peer) -> bool:
+    def assign_connection(self, listener: int, client: socket.socket, peer: ClientAddress) -> bool:
         """Hand a connection to the next worker. Return False if the core process must serve it.
 
-        That is the case on the core process's own turn, or if the selected worker's channel is full.
+        That is the case if the round robin selects the core process, or if the selected worker's channel is full.
         """
         ready = [process for process in self._processes if process.is_ready]
         self._connection_count += 1
@@ -131,7 +131,7 @@ class WorkerPool:
         await process.run()
         self._backend.clear_stale_readers()
 
-    def _publish_sole_writer_era(self) -> None:
+    def _publish_standalone_era(self) -> None:
         """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
         core = self._core
         is_sole_writer = core.cluster.is_single_node and not core.components.barrier.is_sealed

@@ -46,8 +46,8 @@ class WorkerProcess:
         self._has_sealed = asyncio.Event()
         self._receiver = ForwardReceiver(partial(handlers.handle_message, self), LOCAL_PEER.__eq__, RejectionLog())
         own_socket, worker_socket = create_socket_pair(socket.SOCK_SEQPACKET)
-        self._requests, requests = create_socket_pair(socket.SOCK_STREAM)
-        inherited = (worker_socket.fileno(), requests.fileno(), memory_descriptor)
+        self._request_socket, worker_request_socket = create_socket_pair(socket.SOCK_STREAM)
+        inherited = (worker_socket.fileno(), worker_request_socket.fileno(), memory_descriptor)
         try:
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, numbers and a constant
                 (sys.executable, "-P", "-m", "strongroom_node.workers", *map(str, inherited), PRODUCT_VERSION),
@@ -56,11 +56,11 @@ class WorkerProcess:
             )
         except OSError:
             own_socket.close()
-            self._requests.close()
+            self._request_socket.close()
             raise
         finally:
             worker_socket.close()
-            requests.close()
+            worker_request_socket.close()
         self._channel = Channel(own_socket, self._handle_message, self._handle_disconnect)
 
     @property
@@ -71,7 +71,7 @@ class WorkerProcess:
     async def run(self) -> None:
         """Serve the worker's requests until it exits."""
         loop = asyncio.get_running_loop()
-        await loop.create_unix_connection(self._receiver.create_link, sock=self._requests)
+        await loop.create_unix_connection(self._receiver.create_link, sock=self._request_socket)
         await self._exited.wait()
         await loop.run_in_executor(None, self._process.wait)
         await self._receiver.close()

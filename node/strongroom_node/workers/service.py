@@ -15,7 +15,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.mirror import MirrorStore
 from strongroom_node.core.background import LoopSupervisor
-from strongroom_node.http.server.acceptor import Peer
+from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import hardening, tuning
@@ -63,9 +63,11 @@ _log = structlog.get_logger("server.workers")
 class WorkerService:
     """The main object of a worker process."""
 
-    def __init__(self, channel_socket: socket.socket, requests: socket.socket, shared_memory: NodeSharedMemory) -> None:
-        """Initialize the worker. `requests` is the socket for forwarding."""
-        self._sender = LocalProcessSender(requests)
+    def __init__(
+        self, channel_socket: socket.socket, request_socket: socket.socket, shared_memory: NodeSharedMemory
+    ) -> None:
+        """Initialize the worker. `request_socket` is the socket for forwarding."""
+        self._sender = LocalProcessSender(request_socket)
         self._channel = Channel(channel_socket, self._handle_message, self._exit_as_orphan)
         self._read_index = WorkerReadIndex(partial(self._channel.send, READ_INDEX_REQUEST))
         self._log = ForwardedLog(self._channel.send)
@@ -178,8 +180,8 @@ class WorkerService:
 
     async def _send_report(self) -> None:
         in_flight = {} if self._pipeline is None else self._pipeline.dispatcher.list_in_flight()
-        report = self._metrics.report(in_flight)
-        report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process.export()
+        report = self._metrics.take_report(in_flight)
+        report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process_counters.export()
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:
@@ -222,7 +224,7 @@ class WorkerService:
         if not self._exit_request.done():
             self._exit_request.set_result((seconds, idle_seconds))
 
-    def _return_connection(self, listener: int, client: socket.socket, peer: Peer) -> bool:
+    def _return_connection(self, listener: int, client: socket.socket, peer: ClientAddress) -> bool:
         return self._channel.send(encode_connection(listener, peer), client)
 
     def _exit_as_orphan(self) -> None:

@@ -8,9 +8,9 @@ from strongroom_node.quotas.bucket import TABLE_BYTES, RateLimitBuckets
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.memory_file import create_memory_file
 
-_STANDALONE_ERA_OFFSET: Final = 0
-_KEY: Final = slice(64, 96)
-_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
+_STANDALONE_ERA_INDEX: Final = 0
+_BUCKET_KEY: Final = slice(64, 96)
+_BUCKET_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
 class NodeSharedMemory:
@@ -19,29 +19,29 @@ class NodeSharedMemory:
     def __init__(self, descriptor: int) -> None:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
         self.descriptor = descriptor
-        self._memory = memoryview(mmap.mmap(descriptor, _TABLE.stop))
-        self._numbers = self._memory[: _KEY.start].cast("q")  # aligned 8-byte values: access is atomic
+        self._memory = memoryview(mmap.mmap(descriptor, _BUCKET_TABLE.stop))
+        self._numbers = self._memory[: _BUCKET_KEY.start].cast("q")  # aligned 8-byte values: access is atomic
 
     @classmethod
     def create(cls) -> Self:
         """Create the shared memory. It is freed when the last process releases it."""
         descriptor = create_memory_file()
-        os.truncate(descriptor, _TABLE.stop)
+        os.truncate(descriptor, _BUCKET_TABLE.stop)
         memory = cls(descriptor)
         memory.standalone_era = -1
-        memory._memory[_KEY] = random_bytes(_KEY.stop - _KEY.start)
+        memory._memory[_BUCKET_KEY] = random_bytes(_BUCKET_KEY.stop - _BUCKET_KEY.start)
         return memory
 
     @property
     def standalone_era(self) -> int:
         """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`."""
-        return self._numbers[_STANDALONE_ERA_OFFSET]
+        return self._numbers[_STANDALONE_ERA_INDEX]
 
     @standalone_era.setter
     def standalone_era(self, era: int) -> None:
-        self._numbers[_STANDALONE_ERA_OFFSET] = era
+        self._numbers[_STANDALONE_ERA_INDEX] = era
 
     @property
     def buckets(self) -> RateLimitBuckets:
         """Return the node-wide rate limit buckets."""
-        return RateLimitBuckets(self._memory[_TABLE], bytes(self._memory[_KEY]))
+        return RateLimitBuckets(self._memory[_BUCKET_TABLE], bytes(self._memory[_BUCKET_KEY]))

@@ -56,7 +56,7 @@ class Barrier:
     ) -> None:
         self.backend = backend
         self.cluster_supports_format = is_format_readable
-        self.checked = RecordCache()
+        self.record_cache = RecordCache()
         self.in_flight = Overlay()
         self.root_view = StorageView(self, "")
         self.is_sealed = True
@@ -67,7 +67,7 @@ class Barrier:
         self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
-        self._transactions = 0
+        self._transaction_count = 0
         self._writes_in_flight = 0
         self._has_dropped_overlay = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
 
@@ -108,7 +108,7 @@ class Barrier:
         """Wipe all keys and drop all decrypted data. Queued writes are already encrypted and still complete."""
         self.is_sealed = True
         self.keys.wipe()
-        self.checked.clear()
+        self.record_cache.clear()
         self.in_flight.clear()
         self._has_dropped_overlay = self._writes_in_flight > 0
 
@@ -118,7 +118,7 @@ class Barrier:
         New records may reuse the indexes of old ones, so no decoded object may remain. Raises RootKeyInvalid if this
         node cannot decrypt the new keyring; the caller must then seal the node.
         """
-        self.checked.clear()
+        self.record_cache.clear()
         self.in_flight.clear()
         self._generations.clear()
         self.keys.on_store_replaced()
@@ -224,22 +224,22 @@ class Barrier:
         operations: list[Operation] = [
             (key, None if value is None else seal_record(key, value)) for key, value in writes.items()
         ]
-        committed = self._log.submit([*replicated, *operations] if replicated else operations)
-        self._transactions += 1
+        write_future = self._log.submit([*replicated, *operations] if replicated else operations)
+        self._transaction_count += 1
         self._writes_in_flight += 1
-        writer = self._transactions
+        writer = self._transaction_count
         for key, value in writes.items():
             self.in_flight.set(key, value, writer)
-        committed.add_done_callback(partial(self._complete_write, committed, list(writes), writer, decoded))
-        return committed
+        write_future.add_done_callback(partial(self._complete_write, write_future, list(writes), writer, decoded))
+        return write_future
 
     def _complete_write(
-        self, committed: WriteFuture, keys: list[bytes], writer: int, decoded: Sequence[Decoded]
+        self, write_future: WriteFuture, keys: list[bytes], writer: int, decoded: Sequence[Decoded]
     ) -> None:
         for path, value, decode, decoded_value in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
-            if committed.error is None and self.in_flight.values.get(path.encode()) is value:
-                self.checked.update_if_cached(path, committed.result(), decode, decoded_value, len(value))
+            if write_future.error is None and self.in_flight.values.get(path.encode()) is value:
+                self.record_cache.update_if_cached(path, write_future.result(), decode, decoded_value, len(value))
         self.in_flight.remove_writer(keys, writer)
         self._writes_in_flight -= 1
         self._has_dropped_overlay = self._has_dropped_overlay and self._writes_in_flight > 0

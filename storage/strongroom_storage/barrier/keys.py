@@ -150,7 +150,7 @@ class BarrierKeys:
 
     def get_encryption_counts(self) -> dict[int, int]:
         """Return the number of records that each term has encrypted."""
-        return {term: aead.sealed for term, aead in self.by_term.items()}
+        return {term: aead.encryptions for term, aead in self.by_term.items()}
 
     def _decrypt_keyring(self, root_key: bytes) -> Keyring:
         """Read and decrypt the stored keyring. Raises RootKeyInvalid."""
@@ -168,7 +168,7 @@ class BarrierKeys:
 
     def _decrypt_with_successor(self) -> tuple[bytes, Keyring]:
         """Return the successor root key that decrypts the stored keyring, together with that keyring."""
-        for root_key in self._candidates.candidates(self.by_term, self._backend.get(SUCCESSOR_KEY)):
+        for root_key in self._candidates.iter_keys(self.by_term, self._backend.get(SUCCESSOR_KEY)):
             try:
                 return root_key, self._decrypt_keyring(root_key)
             except RootKeyInvalid:
@@ -181,7 +181,7 @@ class BarrierKeys:
             t.term: unchanged_ciphers.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms
         }
         for term in keyring.terms:
-            self.by_term[term.term].sealed = max(self.by_term[term.term].sealed, term.encryptions)
+            self.by_term[term.term].encryptions = max(self.by_term[term.term].encryptions, term.encryptions)
         self.by_prefix = {build_record_prefix(term): aead for term, aead in self.by_term.items()}
         self.keyring = keyring
         self.is_behind = False

@@ -55,7 +55,7 @@ class RootKeyCandidates:
         while len(self._keys) > CANDIDATES_MAX:
             self._keys.pop().wipe()
 
-    def candidates(self, keys: Mapping[int, AEAD], record: bytes | None) -> Iterator[bytes]:
+    def iter_keys(self, keys: Mapping[int, AEAD], record: bytes | None) -> Iterator[bytes]:
         """Yield every candidate, and then the key in the stored successor record, if there is one."""
         for key in tuple(self._keys):
             yield key.reveal()

@@ -71,7 +71,7 @@ class StoredKeyring:
     def status(self) -> KeyStatus:
         """Return the status of the active key term. Raises BarrierSealed."""
         active = self._keys.require_keyring().active
-        return KeyStatus(active.term, active.installed, self._keys.by_term[active.term].sealed)
+        return KeyStatus(active.term, active.installed, self._keys.by_term[active.term].encryptions)
 
     @property
     def rotation(self) -> RotationConfig:
@@ -143,7 +143,7 @@ class StoredKeyring:
         if keyring is None or self._keys.is_behind or not self._log.is_active:
             return False
         active = keyring.active
-        encryptions = self._keys.by_term[active.term].sealed
+        encryptions = self._keys.by_term[active.term].encryptions
         if keyring.is_rotation_due(encryptions, self._clock()):
             await self.rotate()
             return True
@@ -177,14 +177,14 @@ class StoredKeyring:
         self._fence.check_keys([KEYRING_KEY, *(key for key, _ in extra_operations)])
         replacements = self._keys.replacements
         body = bytes([FLAGS_ROOT]) + keyring.encrypt(root_key, KEYRING_KEY)
-        stored = self._log.submit([(KEYRING_KEY, body), *extra_operations])
+        write_future = self._log.submit([(KEYRING_KEY, body), *extra_operations])
         cancelled: asyncio.CancelledError | None = None
-        while not stored.is_settled:
+        while not write_future.is_settled:
             try:
-                await stored
+                await write_future
             except asyncio.CancelledError as error:
                 cancelled = error
-        stored.result()
+        write_future.result()
         if self._keys.replacements != replacements:
             raise CommitUnknown("the store was replaced during the write")
         with suppress(RootKeyInvalid):  # another node has rekeyed since; the next refresh detects that too

@@ -18,23 +18,23 @@ MESSAGES_MAX: Final = 1 << 32
 
 
 class AEAD:
-    """An AES-GCM key. `sealed` is the number of messages that it is known to have encrypted."""
+    """An AES-GCM key. `encryptions` is the number of messages that it is known to have encrypted."""
 
-    __slots__ = ("_decrypt", "_encrypt", "sealed")
+    __slots__ = ("_decrypt", "_encrypt", "encryptions")
 
-    def __init__(self, key: bytes, sealed: int = 0) -> None:
+    def __init__(self, key: bytes, encryptions: int = 0) -> None:
         if len(key) != KEY_BYTES:
             raise ValueError(f"an AES-256 key must be {KEY_BYTES} bytes long")
         cipher = AESGCM(key)
         self._encrypt = cipher.encrypt
         self._decrypt = cipher.decrypt
-        self.sealed = sealed
+        self.encryptions = encryptions
 
     def seal(self, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt and return nonce | ciphertext | tag. Raises KeyTermExhausted after 2**32 messages."""
-        if self.sealed >= MESSAGES_MAX:
+        if self.encryptions >= MESSAGES_MAX:
             raise KeyTermExhausted("the key has encrypted 2**32 messages and must be rotated")
-        self.sealed += 1
+        self.encryptions += 1
         nonce = random_bytes(NONCE_BYTES)
         return nonce + self._encrypt(nonce, plaintext, associated_data)
 

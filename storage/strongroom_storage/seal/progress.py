@@ -24,26 +24,26 @@ class ShareCollector:
     a complete set.
     """
 
-    __slots__ = ("_authenticated", "_shares")
+    __slots__ = ("_authenticated", "_unauthenticated")
 
     def __init__(self) -> None:
-        self._shares: list[SecretBytes] = []
+        self._unauthenticated: list[SecretBytes] = []
         self._authenticated: list[SecretBytes] = []
 
     def __len__(self) -> int:
         """Return the number of distinct shares."""
-        return len(self._shares) + len(self._authenticated)
+        return len(self._unauthenticated) + len(self._authenticated)
 
     def has(self, share: bytes) -> bool:
         """Return whether a share was already submitted, comparing it with all shares in constant time."""
         is_present = False
-        for held_share in (*self._shares, *self._authenticated):
+        for held_share in (*self._unauthenticated, *self._authenticated):
             is_present |= hmac.compare_digest(held_share.reveal(), share)
         return is_present
 
     def add(self, share: bytes, *, is_authenticated: bool = False) -> None:
         """Add a share."""
-        (self._authenticated if is_authenticated else self._shares).append(SecretBytes(share))
+        (self._authenticated if is_authenticated else self._unauthenticated).append(SecretBytes(share))
 
     def take(self, threshold: int) -> list[bytes] | None:
         """Remove and return a set of shares once `threshold` is reached; otherwise return None.
@@ -54,7 +54,7 @@ class ShareCollector:
         if len(self) < threshold:
             return None
         has_threshold = len(self._authenticated) >= threshold
-        shares = [share.reveal() for share in (*(() if has_threshold else self._shares), *self._authenticated)]
+        shares = [share.reveal() for share in (*(() if has_threshold else self._unauthenticated), *self._authenticated)]
         authenticated = [] if has_threshold else [SecretBytes(share.reveal()) for share in self._authenticated]
         self.wipe()
         self._authenticated = authenticated
@@ -62,9 +62,9 @@ class ShareCollector:
 
     def wipe(self) -> None:
         """Wipe every share."""
-        for share in (*self._shares, *self._authenticated):
+        for share in (*self._unauthenticated, *self._authenticated):
             share.wipe()
-        self._shares, self._authenticated = [], []
+        self._unauthenticated, self._authenticated = [], []
 
     def __repr__(self) -> str:
         """Show only the number of shares."""
@@ -109,23 +109,23 @@ class RekeyParameters:
     pgp_keys: tuple[str, ...] = ()
     pgp_fingerprints: tuple[str, ...] = ()
     has_backup: bool = False
-    is_verified: bool = False  # whether the new shares must be verified (`require_verification`)
+    requires_verification: bool = False
 
 
 @dataclass(slots=True)
 class RekeyProgress:
     """The state of one rekey: collection of the old shares, then optional verification of the new shares.
 
-    The new key stays in memory until verification completes. `threshold` refers to the *old* key. `is_guarded` means
-    that the rekey was started with a token, so canceling or replacing it also requires one.
+    The new key stays in memory until verification completes. `threshold` refers to the *old* key. A rekey that
+    was started with a token can be canceled or replaced only with one (`requires_token`).
     """
 
     parameters: RekeyParameters
     nonce: str
     shares: ShareCollector = field(default_factory=ShareCollector)
     verification_nonce: str = NO_NONCE
-    verified: ShareCollector = field(default_factory=ShareCollector)
-    is_guarded: bool = False
+    verification_shares: ShareCollector = field(default_factory=ShareCollector)
+    requires_token: bool = False
     _new_key: SecretBytes | None = None
 
     @property
@@ -169,7 +169,11 @@ class RekeyProgress:
                 f'incorrect nonce supplied; nonce for this verify operation is "{self.verification_nonce}"'
             )
         return _collect_share(
-            self.verified, share, self.parameters.plan.threshold, "verify operation", is_authenticated=is_authenticated
+            self.verification_shares,
+            share,
+            self.parameters.plan.threshold,
+            "verify operation",
+            is_authenticated=is_authenticated,
         )
 
     def matches(self, key: bytes) -> bool:
@@ -178,14 +182,14 @@ class RekeyProgress:
 
     def restart_verification(self, fresh_nonce: str) -> None:
         """Discard the new shares submitted so far, and use a new nonce for the next attempt."""
-        self.verified.wipe()
+        self.verification_shares.wipe()
         if self.is_verifying:
             self.verification_nonce = fresh_nonce
 
     def wipe(self) -> None:
         """Wipe all shares and the new key."""
         self.shares.wipe()
-        self.verified.wipe()
+        self.verification_shares.wipe()
         if self._new_key is not None:
             self._new_key.wipe()
             self._new_key = None
@@ -193,14 +197,14 @@ class RekeyProgress:
 
 @dataclass(slots=True)
 class RootGeneration:
-    """One root token generation. Exactly one of `otp` and `pgp_key` is set. For `is_guarded`, see `RekeyProgress`."""
+    """A root token generation. Exactly one of `otp` and `pgp_key` is set. `requires_token` is as for a rekey."""
 
     nonce: str
     otp: str = field(default="", repr=False)
     pgp_key: str = field(default="", repr=False)
     pgp_fingerprint: str = ""
     shares: ShareCollector = field(default_factory=ShareCollector)
-    is_guarded: bool = False
+    requires_token: bool = False
 
     def offer(self, nonce: str, share: bytes, threshold: int, *, is_authenticated: bool = False) -> list[bytes] | None:
         """Add a share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""

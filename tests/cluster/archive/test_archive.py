@@ -78,7 +78,7 @@ def test_archive_round_trips(step):
     assert parser.is_complete
     assert (parser.index, parser.term) == (contents.index, contents.term) == (77, 5)
     assert records == {**RECORDS, b"\x00generation/policy": RESERVED[b"\x00generation/policy"]}
-    assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed)
+    assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed_sums)
 
 
 def test_archive_is_a_standard_tar_with_sha256sums():
@@ -102,7 +102,7 @@ def test_archive_repacked_in_any_order_is_accepted():
     for order in (sorted(files), sorted(files, reverse=True)):
         contents, state = read_archive(build_tar(*((name, files[name]) for name in order)))
         assert state == files["state.bin"]
-        assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed)
+        assert layout.is_authenticated_by(ROOT_KEY, contents.sums, contents.sealed_sums)
 
 
 def test_empty_store_can_be_archived():
@@ -181,7 +181,7 @@ def test_flipped_bit_in_the_gzip_stream_is_rejected_or_harmless():
         except ArchiveInvalid:
             continue
         # Some bits of the gzip format are insignificant.
-        assert (state, contents.sums, contents.sealed) == (
+        assert (state, contents.sums, contents.sealed_sums) == (
             original_files["state.bin"],
             original_files["SHA256SUMS"],
             original_files["SHA256SUMS.sealed"],

@@ -15,7 +15,7 @@ class FakeDatabase:
     """A connector and its session, which returns `row` and one of `pages` for each fetch."""
 
     is_open = is_position_verified = True
-    history = "h"
+    history_id = "h"
 
     def __init__(self, term=7, last_index=0, pages=()):
         self.unmuted = asyncio.Event()
@@ -44,7 +44,7 @@ class FakeCopy:
         self.machine = SimpleNamespace(applied_index=0)
         self.applied = []
 
-    def record_history(self, _history):
+    def record_history_id(self, _history_id):
         pass
 
     def apply(self, index, _term, _data):

@@ -9,11 +9,11 @@ from strongroom_cluster.database import appends, compaction
 from strongroom_cluster.database.port import DatabaseRejected
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.snapshots.staging import BUILT, StageDraft
+from strongroom_cluster.snapshots.staging import UNPACKED_DRAFT, StageDraft
 
 
 def create_draft(store, records) -> StageDraft:
-    draft = StageDraft(store.restoration.directory, BUILT)
+    draft = StageDraft(store.restorer.directory, UNPACKED_DRAFT)
     draft.append(records)
     draft.finish()
     return draft
@@ -27,7 +27,7 @@ async def test_restore_replaces_the_state_on_every_node(harness: DatabaseHarness
     index = await leader.log.propose(write("before", b"v"))
     assert await other.log.wait_until_applied(index, 10)
     draft = create_draft(leader, [(b"restored", bytes(8) + b"\x01w")])
-    assert await leader.restoration.restore(draft) == index + 1
+    assert await leader.restorer.restore(draft) == index + 1
     next_index = await leader.log.propose(write("after", b"x"))
     assert next_index == index + 2
     assert await other.log.read_index() >= next_index
@@ -46,7 +46,7 @@ async def test_restore_on_a_standby_is_rejected(harness: DatabaseHarness):
     standby = await harness.start("b", campaigns=False)
     draft = create_draft(standby, [(b"restored", bytes(8) + b"\x01w")])
     with pytest.raises(ProposalRejected):
-        await standby.restoration.restore(draft)
+        await standby.restorer.restore(draft)
     assert (await harness.sql("SELECT 1 FROM {states}")) == []
 
 
@@ -59,7 +59,7 @@ async def test_restore_rejected_by_the_database_reports_the_cause(harness: Datab
 
     harness.wrap_operation(monkeypatch, "commit_snapshot", reject)
     with pytest.raises(ProposalRejected, match="permission denied for table"):
-        await leader.restoration.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
+        await leader.restorer.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
     await leader.log.propose(write("after", b"v"))
     assert leader.backend.get(b"restored") is None
 
@@ -78,7 +78,7 @@ async def test_snapshot_pending_restore_survives_compaction(harness: DatabaseHar
         return await restore(state)
 
     monkeypatch.setattr(leader.log, "restore", restore_after_compaction)
-    index = await leader.restoration.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
+    index = await leader.restorer.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
     assert leader.applied_index >= index
     assert leader.backend.get(b"restored") == bytes(8) + b"\x01w"
 
@@ -98,7 +98,7 @@ async def test_leader_renews_its_lease_while_it_loads_a_restored_state(harness: 
 
     monkeypatch.setattr(DatabaseSnapshots, "load", load_slowly)
     term = leader.log.active_term
-    await leader.restoration.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
+    await leader.restorer.restore(create_draft(leader, [(b"restored", bytes(8) + b"\x01w")]))
     assert leader.log.active_term == term
 
 
@@ -120,7 +120,7 @@ async def test_leader_deposed_while_loading_a_restored_state_loads_it_once(harne
 
     monkeypatch.setattr(DatabaseSnapshots, "_fetch", fetch_slowly)
     records = [(b"restored%05d" % number, bytes(8) + b"\x01w" * 500) for number in range(5000)]
-    index = await leader.restoration.restore(create_draft(leader, records))
+    index = await leader.restorer.restore(create_draft(leader, records))
     await wait_until(lambda: leader.applied_index >= index)
     assert len(fetches) == 1
     assert {key: leader.backend.get(key) for key, _ in records} == dict(records)

@@ -46,7 +46,7 @@ def test_holder_of_the_join_key_receives_a_grant(challenger: JoinChallenger) -> 
     sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
     grant = open_grant(KEY, sealed, challenge, CANDIDATE)
     assert grant.members == MEMBERS
-    assert grant.credentials.trusted == CA.certificate
+    assert grant.credentials.trusted_cas == CA.certificate
     create_tls_context(grant.credentials, is_server=True)
     assert grant.credentials.key.reveal() not in sealed
     assert "PRIVATE" not in repr(grant)

@@ -35,9 +35,9 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     stats = leader.log.stats
     assert 0 < stats.proposed == stats.commit_seconds.count <= 102
     assert 0 < stats.commit_seconds.total < 60
-    assert leader.group.batches.count == stats.proposed
-    assert leader.group.batches.total >= 100
-    assert leader.group.waiting == 0
+    assert leader.group_commit.batch_sizes.count == stats.proposed
+    assert leader.group_commit.batch_sizes.total >= 100
+    assert leader.group_commit.queued_count == 0
     assert stats.elections_started >= stats.elections_won >= 1
     assert stats.read_seconds.count == 5
     assert 0 < stats.read_rounds <= 9

@@ -307,7 +307,7 @@ async def test_node_leaves_the_cluster_and_rejoins(cluster):
     others = [key for key in cluster.stores if key != name]
     await leader.leave()
     assert not leader.peer_connections.is_open
-    assert not leader.group.is_active
+    assert not leader.group_commit.is_active
     assert read(leader, 4) is not None  # it can still be read
     with pytest.raises(ProposalRejected):
         await leader.log.read_index()

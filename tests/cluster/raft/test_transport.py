@@ -190,7 +190,7 @@ async def test_two_nodes_exchange_messages_and_reconnect() -> None:
     assert recorders["n2"].messages == [("n1", wire.Vote(3)), ("n1", big)]
     assert recorders["n1"].messages == [("n2", wire.ReadRequest(1, 5))]
     before = len(recorders["n1"].events)
-    next(iter(nodes["n2"]._open)).abort()
+    next(iter(nodes["n2"]._open_links)).abort()
     await until(recorders["n1"], lambda: recorders["n1"].events[before:][-1:] == ["+n2"])
     for node in nodes.values():
         await node.shut_down()
@@ -274,7 +274,7 @@ async def test_connection_to_a_non_member_is_closed_after_a_timeout(server, monk
     )
     writer.write(build_frame(GREETING) + VOTE * 3)
     async with asyncio.timeout(60):
-        while server_transport._open or server_transport.rejection_log.count == 0:
+        while server_transport._open_links or server_transport.rejection_log.count == 0:
             await asyncio.sleep(0.01)
     assert not recorder.messages
     writer.transport.abort()

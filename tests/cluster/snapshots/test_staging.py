@@ -56,7 +56,7 @@ class Node:
 
 
 def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
-    draft = StageDraft(node.stages.directory, staging.BUILT)
+    draft = StageDraft(node.stages.directory, staging.UNPACKED_DRAFT)
     draft.put([*records, (POLICY, (7).to_bytes(8, "big")), (IDENTITY, (40).to_bytes(8, "big"))])
     draft.finish()
     node.stages.adopt(draft, name)
@@ -189,7 +189,7 @@ def test_corrupt_restore_intent_prevents_startup(tmp_path: Path) -> None:
 def test_unfinished_drafts_are_deleted_on_restart(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
-    StageDraft(node.stages.directory, staging.BUILT).store.close()
+    StageDraft(node.stages.directory, staging.UNPACKED_DRAFT).store.close()
     StageDraft(node.stages.directory, "received").store.close()
     (node.stages.directory / "upload").write_bytes(b"x")
     node.close()
@@ -306,7 +306,7 @@ def test_late_checkpoint_does_not_delete_a_newer_one(tmp_path: Path) -> None:
 def test_draft_is_rejected_when_a_write_hits_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The free space check cannot detect a quota."""
     monkeypatch.setattr(staging, "SPARE_BYTES", 0)
-    draft = StageDraft(tmp_path, staging.BUILT)
+    draft = StageDraft(tmp_path, staging.UNPACKED_DRAFT)
     with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):
         disk.fill(1 << 20)
         draft.store.close()

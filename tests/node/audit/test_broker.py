@@ -196,7 +196,7 @@ async def test_denied_sys_audit_request_is_not_recorded_while_the_spool_is_full(
 
 
 @pytest.mark.parametrize(
-    ("where", "secrets"), [(Where.ACTIVE, ()), (Where.USUAL, (SecretType("creds", None),))], ids=["active", "leasing"]
+    ("where", "secrets"), [(Where.ACTIVE, ()), (Where.DEFAULT, (SecretType("creds", None),))], ids=["active", "leasing"]
 )
 async def test_read_with_side_effects_is_not_executed_unless_it_is_recorded(audited, where, secrets):
     node, writer = audited

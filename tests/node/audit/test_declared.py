@@ -49,8 +49,8 @@ def get_devices(node):
 
 
 async def restart_duties(node):
-    await node.core.activity.stop()
-    await node.core.activity.start()
+    await node.core.active_duties.stop()
+    await node.core.active_duties.start()
 
 
 async def wait_for_text(path, text):
@@ -97,9 +97,9 @@ async def test_record_format_is_not_changed_while_a_node_is_older(node, rules, m
 
 async def test_node_elected_without_the_stanza_keeps_the_device_but_does_not_trust_its_path(node, rules):
     manager = node.core.audit_manager
-    await node.core.activity.stop()
+    await node.core.active_duties.stop()
     manager.reload(rules(""))
-    await node.core.activity.start()
+    await node.core.active_duties.start()
     await node.request("read", "sys/mounts")
     await wait_until(lambda: any("audit_file_dirs" in entry.last_error for entry in manager.deliveries))
     assert "main/" in get_devices(node)

@@ -112,7 +112,7 @@ async def test_reload_reopens_a_rotated_file(node, tmp_path):
     await enable_device(node, file_path=f"{log}")
     await wait_until_delivered(node)
     log.rename(tmp_path / "a.log.1")
-    node.core.audit_manager.reload(node.core.audit_manager.rules)
+    node.core.audit_manager.reload(node.core.audit_manager.restrictions)
     await node.request("read", "sys/mounts")
     await wait_until_delivered(node)
     both = (tmp_path / "a.log.1").read_bytes() + log.read_bytes()

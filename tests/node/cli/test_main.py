@@ -48,7 +48,7 @@ def test_legacy_names_resolve_to_commands() -> None:
     for old, new in LEGACY_COMMANDS.items():
         match = find_command([old])
         assert isinstance(match.node, CommandEntry)
-        assert (match.name, match.legacy) == (new, old)
+        assert (match.name, match.legacy_name) == (new, old)
 
 
 def test_legacy_name_runs_with_a_deprecation_warning(strongroom, vault: FakeVault) -> None:

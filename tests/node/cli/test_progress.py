@@ -123,9 +123,9 @@ def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_pro
         "vault", [], parse_flags(HTTP_FLAGS, [], {}).flags, Streams(io.BytesIO(), io.StringIO(), terminal), {}
     )
     with ProgressLine(terminal):
-        context.attempt("", lambda: None)
+        context.run_request("", lambda: None)
     assert terminal.getvalue() == ""
-    context.attempt("", lambda: None)
+    context.run_request("", lambda: None)
     assert terminal.list_lines()[0] == "Waiting for the server"
 
 

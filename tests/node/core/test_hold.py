@@ -80,7 +80,7 @@ async def test_revocation_is_deferred_on_hold_without_failed_attempts_and_runs_a
     assert accounts.existing == {lease_id}
     components = next(iter(node.core.namespaces._open_runtimes.values())).components if prefix else node.core.components
     assert components.leases.get_stored(lease_id).attempts == 0
-    assert components.expiration.systems.get_next_probe_time() is None
+    assert components.expiration.revocation_queues.get_next_probe_time() is None
     await activate(node)
     assert accounts.existing == set()
 
@@ -91,7 +91,7 @@ async def test_queued_revocation_is_stopped_when_the_hold_is_reinstated(node):
     lease_id = (await node.request("read", "db/creds")).secret.lease_id
     components = node.core.components
     await start_hold(node)
-    assert components.expiration.systems.try_enqueue(components.leases.get_stored(lease_id))
+    assert components.expiration.revocation_queues.try_enqueue(components.leases.get_stored(lease_id))
     await run_all_work(node)
     assert (accounts.existing, components.leases.get_stored(lease_id).attempts) == ({lease_id}, 0)
 

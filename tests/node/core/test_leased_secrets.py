@@ -134,7 +134,7 @@ async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(
         full_disk.setattr(type(node.core.store.log), "is_full", True)
         with pytest.raises(LogFull):
             await node.core.components.expiration.scan_due()
-        await node.core.components.expiration.systems.running.join()
+        await node.core.components.expiration.revocation_queues.running.join()
         assert accounts.existing == {lease_id}
     await revoke_all_due(node.core.components.expiration)
     assert accounts.existing == set()

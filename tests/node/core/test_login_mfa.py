@@ -116,7 +116,7 @@ async def test_login_fails_if_its_role_changes_during_mfa_validation(node, mfa, 
             tx.put("role/r", b"")
         await tx.commit()
 
-    monkeypatch.setattr(node.core.logins.gate, "validate", confirm)
+    monkeypatch.setattr(node.core.logins.mfa_validator, "validate", confirm)
     assert (await log_in_with_header(node, "phone", records=["role/other"])).client_token
     with pytest.raises(BadRequest, match="changed during the login"):
         await log_in_with_header(node, "phone", records=["role/r"])
@@ -333,7 +333,7 @@ async def test_concurrent_validations_of_one_login_issue_one_token(node, mfa, mo
         monkeypatch.undo()
         assert (await validate(node, auth, **{mfa[0]: [mfa[1].passcode()]})).client_token
 
-    monkeypatch.setattr(node.core.logins.gate, "validate", validate_concurrently)
+    monkeypatch.setattr(node.core.logins.mfa_validator, "validate", validate_concurrently)
     with pytest.raises(BadRequest, match="invalid request ID"):
         await validate(node, auth, phone=["1"])
 
@@ -344,6 +344,6 @@ async def test_entity_disabled_during_the_validation_gets_no_token(node, mfa, mo
         await node.request("update", f"identity/entity/id/{user.identity.id}", disabled=True)
 
     auth = await log_in(node, alias="ann")
-    monkeypatch.setattr(node.core.logins.gate, "validate", disable_entity)
+    monkeypatch.setattr(node.core.logins.mfa_validator, "validate", disable_entity)
     with pytest.raises(PermissionDenied):
         await (validate(node, auth, phone=["1"]) if is_two_phase else log_in_with_header(node, "phone"))

@@ -292,7 +292,7 @@ async def test_help_describes_a_path_and_a_mount(node):
     response = await node.request("help", "secret/data/x")
     text = msgspec.json.decode(response.raw.body)["help"]
     assert "data/{path" in text
-    assert "    data (map, secret)\n" in text.partition("## ANSWER")[2]
+    assert "    data (map, secret)\n" in text.partition("## RESPONSE")[2]
     assert b"PATHS" in (await node.request("help", "sys/")).raw.body
 
 

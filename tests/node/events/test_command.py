@@ -19,7 +19,7 @@ async def test_command_resumes_after_a_disconnect_and_fails_when_events_are_lost
     command = asyncio.create_task(run_command(line, environment))
     for name in ("noise", "app1", "app2"):
         await wait_until(lambda: node.is_subscriber_idle() or command.done())
-        feed.end_all("a test ended it")
+        feed.terminate_all("a test ended it")
         await node.put(name)
     await wait_until(lambda: node.is_subscriber_idle() or command.done())
     await node.log.stop_recording()

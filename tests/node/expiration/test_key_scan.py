@@ -12,6 +12,6 @@ async def test_counting_keys_yields_to_the_event_loop(harness, monkeypatch):
     await tx.commit()
     stretches = CallsPerIteration(harness.index.view.walk)
     monkeypatch.setattr(type(harness.index.view), "walk", lambda _view, *arguments: stretches(*arguments))
-    assert await harness.worker.systems.count_due("a") == 18
+    assert await harness.worker.revocation_queues.count_due("a") == 18
     assert (sum(stretches.counts), max(stretches.counts)) == (5, 1)
     assert await key_scan.count_keys(harness.index.view, "held/c") == 0

@@ -33,7 +33,7 @@ class DutiesHarness:
         self.failures = []
         self.gate = asyncio.Event()
         self.gate.set()
-        self.activity = ActiveDuties(self.log, self._begin, self._end)
+        self.active_duties = ActiveDuties(self.log, self._begin, self._end)
 
     async def _begin(self) -> None:
         self.events.append("begin")
@@ -52,26 +52,26 @@ class DutiesHarness:
 
 async def test_duties_are_running_when_start_returns_on_an_active_node() -> None:
     harness = DutiesHarness(LeadershipState.ACTIVE)
-    await harness.activity.start()
+    await harness.active_duties.start()
     assert harness.events == ["begin"]
-    assert harness.activity.is_running
-    await harness.activity.stop()
+    assert harness.active_duties.is_running
+    await harness.active_duties.stop()
     assert harness.events == ["begin", "end"]
-    await harness.activity.stop()
+    await harness.active_duties.stop()
 
 
 async def test_start_propagates_a_failure_of_the_duties() -> None:
     harness = DutiesHarness(LeadershipState.ACTIVE)
     harness.failures = [ValueError("broken")]
     with pytest.raises(ValueError, match="broken"):
-        await harness.activity.start()
-    await harness.activity.stop()
-    assert not harness.activity.is_running
+        await harness.active_duties.start()
+    await harness.active_duties.stop()
+    assert not harness.active_duties.is_running
 
 
 async def test_active_duties_start_and_stop_with_leadership() -> None:
     harness = DutiesHarness()
-    await harness.activity.start()
+    await harness.active_duties.start()
     assert not harness.events
     harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin")
@@ -81,7 +81,7 @@ async def test_active_duties_start_and_stop_with_leadership() -> None:
     await harness.until("begin", "end", "begin")
     harness.log.become(LeadershipState.FAILED)
     await harness.until("begin", "end", "begin", "end")
-    await harness.activity.stop()
+    await harness.active_duties.stop()
     harness.log.become(LeadershipState.ACTIVE)
     await asyncio.sleep(0)
     assert harness.events[-1] == "end"
@@ -91,11 +91,11 @@ async def test_duties_are_retried_after_a_not_active_error_while_the_node_still_
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
     harness = DutiesHarness()
     harness.failures = [NotActive("lost")]
-    await harness.activity.start()
+    await harness.active_duties.start()
     harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end", "begin")  # the log still reports active, so they are retried
-    assert harness.activity.is_running
-    await harness.activity.stop()
+    assert harness.active_duties.is_running
+    await harness.active_duties.stop()
 
 
 async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
@@ -104,40 +104,40 @@ async def test_a_node_that_is_being_sealed_logs_no_error(monkeypatch) -> None:
     harness = DutiesHarness()
     harness.failures = [BarrierSealed("the barrier is sealed")]
     with capture_logs() as logs:
-        await harness.activity.start()
+        await harness.active_duties.start()
         harness.log.become(LeadershipState.ACTIVE)
         await harness.until("begin", "end", "begin")
-        await harness.activity.stop()
+        await harness.active_duties.stop()
     assert "error" not in {entry["log_level"] for entry in logs}
 
 
 async def test_stop_during_startup_cancels_the_active_duties() -> None:
     harness = DutiesHarness()
     harness.gate.clear()
-    await harness.activity.start()
+    await harness.active_duties.start()
     harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin")
-    await harness.activity.stop()
+    await harness.active_duties.stop()
     assert harness.events == ["begin", "end"]
 
 
 async def test_duties_can_be_restarted() -> None:
     harness = DutiesHarness(LeadershipState.ACTIVE)
     for _ in range(3):
-        await harness.activity.start()
-        await harness.activity.stop()
+        await harness.active_duties.start()
+        await harness.active_duties.stop()
     assert harness.events == ["begin", "end"] * 3
 
 
 @pytest.mark.parametrize("loop_iterations", range(6))
 async def test_stop_completes_during_a_concurrent_state_change(loop_iterations: int) -> None:
     harness = DutiesHarness()
-    await harness.activity.start()
+    await harness.active_duties.start()
     harness.failures = [NotActive("not any more")]
     harness.log.become(LeadershipState.ACTIVE)
     await harness.until("begin", "end")
-    harness.activity._changed.set()
+    harness.active_duties._changed.set()
     for _ in range(loop_iterations):
         await asyncio.sleep(0)
     async with asyncio.timeout(60):
-        await harness.activity.stop()
+        await harness.active_duties.stop()

@@ -53,20 +53,20 @@ async def test_ca_rotation_advances_only_when_all_members_trust_the_new_ca(store
     clock[0] += ROTATION_INTERVAL_SECONDS
     await ca_store.maintain([before, before])
     during = ca_store.issue_credentials("n1")
-    assert during.trusted.count(b"BEGIN CERTIFICATE") == 2
-    assert during.trusted.startswith(first.trusted)  # the old CA still signs
+    assert during.trusted_cas.count(b"BEGIN CERTIFICATE") == 2
+    assert during.trusted_cas.startswith(first.trusted_cas)  # the old CA still signs
     trusting = ca_store.add_trust_report(NODE)
     clock[0] += 30 * DAY  # one of two members is down and trusts only the old CA
     await ca_store.maintain([trusting, before])
-    assert ca_store.issue_credentials("n1").trusted.startswith(first.trusted)
+    assert ca_store.issue_credentials("n1").trusted_cas.startswith(first.trusted_cas)
     await ca_store.maintain([trusting, trusting])
     after = ca_store.issue_credentials("n1")
-    assert not after.trusted.startswith(first.trusted)
-    assert first.trusted in after.trusted
+    assert not after.trusted_cas.startswith(first.trusted_cas)
+    assert first.trusted_cas in after.trusted_cas
     await ca_store.maintain([ca_store.add_trust_report(NODE), trusting])
     assert len(ca_store.all) == 2
     await ca_store.maintain([ca_store.add_trust_report(NODE)] * 2)
-    assert first.trusted not in ca_store.issue_credentials("n1").trusted
+    assert first.trusted_cas not in ca_store.issue_credentials("n1").trusted_cas
 
 
 async def test_rekey_rotates_the_ca_regardless_of_its_age(store) -> None:
@@ -94,7 +94,7 @@ async def test_current_cluster_cas_are_available_after_an_unclean_restart(tmp_pa
     store.barrier.unseal(root_key)
     ca_store = ClusterCAStore(store.barrier, lambda: 1_700_000_000.0)
     await ca_store.maintain([NODE])
-    await ca_store.replace()
+    await ca_store.start_rotation()
     while len(ca_store.all) > 1 or not ca_store.all[0].is_signing:
         await ca_store.maintain([ca_store.add_trust_report(NODE)])
     current_cas = ca_store.all

@@ -39,7 +39,7 @@ class GatewayHarness:
         self.is_behind = False
         self.era = 0
         self.events: list[str] = []
-        self.where = Where.USUAL
+        self.where = Where.DEFAULT
         self.run = self.respond
         self.forward_results: list[object] = []
         self.address = "http://active:8200"
@@ -301,7 +301,7 @@ async def test_standby_forwards_each_write_once() -> None:
             {"X-More": "1"},
         )
         assert harness.last_request.index == 7
-    assert harness.gateway.forwarded == 1
+    assert harness.gateway.forwarded_count == 1
 
 
 async def test_path_declaration_selects_the_handling_node() -> None:
@@ -314,10 +314,10 @@ async def test_path_declaration_selects_the_handling_node() -> None:
     await harness.request("update")
     assert harness.events == ["forward"]
     harness.events.clear()
-    harness.where = Where.OWN
+    harness.where = Where.LOCAL
 
     async def run(request):
-        request.declaration = Path("seal", where=Where.OWN)
+        request.declaration = Path("seal", where=Where.LOCAL)
         raise NotActive("sealed here")
 
     harness.run = run
@@ -330,7 +330,7 @@ async def test_node_local_request_needs_no_leadership_confirmation() -> None:
     harness = GatewayHarness(is_active=True)
 
     async def run(request):
-        request.declaration = Path("seal", where=Where.OWN)
+        request.declaration = Path("seal", where=Where.LOCAL)
         harness.is_cut_off = True
 
     harness.run = run
@@ -414,7 +414,7 @@ async def test_standby_with_a_full_disk_forwards_reads() -> None:
     harness.is_blocked_by_full_disk = True
     assert (await harness.request("read")).raw.body == b"{}"
     assert harness.events == ["forward"]
-    harness.where = Where.OWN
+    harness.where = Where.LOCAL
     assert (await harness.request("read")).data == {"path": "secret/x"}
 
 
@@ -531,7 +531,7 @@ async def test_standby_without_a_read_index_serves_no_request(monkeypatch, opera
 
 
 @pytest.mark.parametrize("is_active", [False, True])
-@pytest.mark.parametrize("where", [Where.USUAL, Where.ANY, Where.ACTIVE, Where.OWN])
+@pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE, Where.LOCAL])
 async def test_read_across_a_restore_is_rejected_unless_it_is_node_local(is_active, where) -> None:
     harness = GatewayHarness(is_active=is_active)
 
@@ -541,10 +541,10 @@ async def test_read_across_a_restore_is_rejected_unless_it_is_node_local(is_acti
 
     harness.run = restore
     (result,) = await asyncio.gather(harness.request(), return_exceptions=True)
-    assert result is None if where is Where.OWN else "snapshot was restored" in str(result)
+    assert result is None if where is Where.LOCAL else "snapshot was restored" in str(result)
 
 
-@pytest.mark.parametrize("where", [Where.USUAL, Where.ANY, Where.ACTIVE])
+@pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE])
 async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_any_node(monkeypatch, where) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 60.0)
     harness = GatewayHarness(is_active=True)

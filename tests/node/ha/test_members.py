@@ -79,7 +79,7 @@ async def active():
     await store.barrier.keyring.initialize(ROOT_KEY)
     store.barrier.unseal(ROOT_KEY)
     node = ActiveNode(store.barrier)
-    await node.ca_store.replace()
+    await node.ca_store.start_rotation()
     yield node
     await store.close()
 

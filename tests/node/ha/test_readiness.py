@@ -17,7 +17,7 @@ class Log:
     """A log whose `read_index` returns, raises or blocks."""
 
     leader = "n1"
-    lacks_acknowledged = False
+    lacks_acknowledged_entries = False
     has_stalled_peer = False
 
     def __init__(self) -> None:
@@ -64,9 +64,9 @@ async def test_probe_fails_without_a_read_index_and_recovers(probe_and_log, fail
 
 async def test_probe_fails_immediately_if_the_log_lost_acknowledged_entries(probe_and_log):
     probe, log = probe_and_log
-    log.lacks_acknowledged = True
+    log.lacks_acknowledged_entries = True
     assert probe.is_failing
-    log.lacks_acknowledged = False
+    log.lacks_acknowledged_entries = False
     assert not probe.is_failing
 
 

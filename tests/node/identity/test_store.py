@@ -198,7 +198,7 @@ async def test_merge_moves_aliases_policies_and_memberships(identity):
     await run_in_transaction(identity, merge)
     merged = identity.get_entity(source)
     assert merged.id == target
-    assert merged.merged == (source,)
+    assert merged.merged_ids == (source,)
     assert merged.get_alias(LDAP.accessor).merged_from == (source,)
     assert identity.get_policies(source) == ("p", "s")
     assert identity.is_active(source)
@@ -301,9 +301,9 @@ async def test_login_that_differs_from_an_alias_only_in_case_is_denied(identity)
 
 
 async def test_user_entered_name_matches_its_alias_case_insensitively(identity, store):
-    ann = await identity.ensure_entity(LDAP, "Ann", is_typed=True)
+    ann = await identity.ensure_entity(LDAP, "Ann", is_user_input=True)
     index = store.applied_index
-    assert await identity.ensure_entity(LDAP, "ANN", is_typed=True) == ann
+    assert await identity.ensure_entity(LDAP, "ANN", is_user_input=True) == ann
     assert store.applied_index == index
 
 
@@ -321,7 +321,7 @@ async def test_alias_keeps_the_spelling_that_the_operator_wrote(identity):
     assert await identity.ensure_entity(LDAP, "chief") == entity_id
     with pytest.raises(PermissionDenied):
         await identity.ensure_entity(LDAP, "Chief")
-    assert await identity.ensure_entity(LDAP, "CHIEF", is_typed=True) == entity_id
+    assert await identity.ensure_entity(LDAP, "CHIEF", is_user_input=True) == entity_id
 
 
 async def test_creating_an_entity_does_not_invalidate_other_cached_entities(identity):
@@ -341,15 +341,16 @@ async def test_creating_an_entity_does_not_invalidate_other_cached_entities(iden
 
 async def test_renamed_alias_is_matched_by_its_former_name_and_keeps_its_entity(identity):
     """Two users shared the name Operator. The entity belongs to the one who logged in last."""
-    shared = await identity.ensure_entity(LDAP, "Operator", {"name": "op1"}, is_typed=True)
-    other = await identity.ensure_entity(LDAP, "op2@a", {"name": "op2"}, is_typed=True, former_names=["Operator"])
+    shared = await identity.ensure_entity(LDAP, "Operator", {"name": "op1"}, is_user_input=True)
+    other = await identity.ensure_entity(LDAP, "op2@a", {"name": "op2"}, is_user_input=True, former_names=["Operator"])
     assert other != shared
     assert (
-        await identity.ensure_entity(LDAP, "op1@a", {"name": "Op1"}, is_typed=True, former_names=["Operator"]) == shared
+        await identity.ensure_entity(LDAP, "op1@a", {"name": "Op1"}, is_user_input=True, former_names=["Operator"])
+        == shared
     )
     assert [alias.name for alias in identity.get_entity(shared).aliases] == ["op1@a"]
     assert identity.get_entity_by_alias(LDAP.accessor, "Operator") is None
-    assert await identity.ensure_entity(LDAP, "op1@a", {"name": "op1"}, is_typed=True) == shared
+    assert await identity.ensure_entity(LDAP, "op1@a", {"name": "op1"}, is_user_input=True) == shared
     assert identity.count_entities() == 2
 
 

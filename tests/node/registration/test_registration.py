@@ -47,7 +47,7 @@ async def test_consul_tags_and_check_reflect_the_active_and_sealed_state(consul)
     assert (service["Name"], service["Address"], service["Port"]) == ("vault", "one.example.com", 8200)
     assert service["Meta"] == {"zone": "x", "version": ENDPOINT.version}
     assert consul.status(CHECK) == "passing"
-    await registration.withdraw()
+    await registration.deregister()
     assert consul.services == consul.checks == {}
 
 
@@ -149,7 +149,7 @@ async def test_kubernetes_selects_the_active_pod_by_labels(pods, tmp_path):
         "app": "vault", "vault-active": "true", "vault-sealed": "false", "vault-initialized": "true",
         "vault-perf-standby": "false", "vault-version": "1.2.3-x-y",
     }  # fmt: skip
-    await registration.withdraw()
+    await registration.deregister()
     assert (pods.labels["vault-active"], pods.labels["vault-sealed"]) == ("false", "true")
     pods.allowed = False
     with pytest.raises(PublishFailed, match="not allowed to patch this pod"):
@@ -186,7 +186,7 @@ class RecordingRegistration:
         if self.fails:
             raise PublishFailed("away")
 
-    async def withdraw(self):
+    async def deregister(self):
         self.is_withdrawn = True
 
 

@@ -24,7 +24,7 @@ async def test_active_time_is_set_before_the_duties_start_and_does_not_change_wh
         monkeypatch.setattr(node.cluster, "on_became_active", record_status_and_advance_clock)
         await node.unseal()
         async with asyncio.timeout(60):
-            while not node.core.activity.is_running:
+            while not node.core.active_duties.is_running:
                 await asyncio.sleep(0.005)
 
         for status in (statuses[0], node.core.leader()):

@@ -20,7 +20,7 @@ async def test_usage_gauges_count_tokens_leases_and_entities():
             await node.token("default", ttl="1h")
         await node.request("update", "identity/entity", name="bob")
         metrics = Metrics(MetricsSettings())
-        await UsageCollector(node.core, metrics).count()
+        await UsageCollector(node.core, metrics).refresh_gauges()
         readings = {reading.name: reading.value for reading in metrics.usage}
         assert readings["token.count"] == 4
         assert readings["expire.num_leases"] >= 3
@@ -61,10 +61,10 @@ async def test_usage_count_while_sealed_keeps_the_previous_gauge_values():
     async with running_node() as node:
         metrics = Metrics()
         usage = UsageCollector(node.core, metrics)
-        await usage.count()
+        await usage.refresh_gauges()
         previous = metrics.usage
         await node.core.seal_manager.seal()
-        await usage.count()
+        await usage.refresh_gauges()
         assert metrics.usage is previous
 
 

@@ -7,14 +7,18 @@ from dataclasses import replace
 import pytest
 
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams
+from strongroom_node.sdk.api import Engine, EngineType, Field, Path, Records, Text, TokenParams, Where
+from strongroom_node.sdk.cloud.aws.client import AWS
 from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
+from strongroom_node.sdk.fields import CasePreservingName
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.ldap.connection import Connection
 from strongroom_node.sdk.names.username_functions import bind_functions
+from strongroom_node.sdk.names.validation import is_normalized_username
 from strongroom_node.sdk.reservations import Reservation
 from strongroom_node.sdk.rotation import root
+from strongroom_node.sdk.web.response import WebRequestFailed, WebResponseTooLarge
 
 FIELDS = {"name": Text("The name.")}
 
@@ -56,6 +60,14 @@ def test_deprecated_name_is_an_alias_of_its_replacement_and_warns_on_import(modu
         ("aws_rotation", "NotYet", root.KeyNotPropagated),
         ("aws_rotation", "TASK", root.TASK),
         ("aws_rotation", "TASK_SECONDS", 30.0),
+        ("rotation.root", "TASK_SECONDS", 30.0),
+        ("aws", "MISSING", "NoSuchEntity"),
+        ("fields", "WrittenName", CasePreservingName),
+        ("names", "is_plain", is_normalized_username),
+        ("api", "WebFailed", WebRequestFailed),
+        ("web", "WebFailed", WebRequestFailed),
+        ("web_answer", "WebFailed", WebRequestFailed),
+        ("web.response", "WebTooLarge", WebResponseTooLarge),
     ],
 )
 def test_deprecated_name_keeps_its_value(module, name, value):
@@ -75,6 +87,7 @@ def test_deprecated_aws_rotation_records_keep_their_storage_prefix():
         (ProviderCache, "ask"),
         (bind_functions, "given"),
         (Reservation.give_up, "name"),
+        (AWS.ask, "action"),
         (Records.change, "decide"),
         (Records.paths, "decide"),
     ],
@@ -122,6 +135,7 @@ def test_every_moved_module_is_importable_under_its_old_name_without_a_file():
         (Path, ["roles"], "unrecorded", "unaudited_fields", frozenset({"key"})),
         (Path, ["roles"], "opaque", "hides_captures", True),
         (EngineType, ["notes", ""], "make", "create", Engine),
+        (Field, [], "of", "values_from", "roles"),
     ],
 )
 def test_deprecated_field_works_as_keyword_and_attribute_and_warns_at_the_caller(
@@ -155,6 +169,20 @@ def test_function_that_moved_to_the_client_accepts_its_deprecated_keyword():
         fault_in = run_import("from strongroom_node.sdk.pem_files import fault_in")["fault_in"]
     with pytest.warns(DeprecationWarning, match="use pem_type$"):
         assert fault_in(b"", "ca.pem", wanted="CERTIFICATE").startswith("ca.pem")
+
+
+@pytest.mark.parametrize(("name", "member"), [("OWN", Where.LOCAL), ("USUAL", Where.DEFAULT)])
+def test_deprecated_enum_member_is_listed_and_warns_at_the_caller(name, member):
+    with pytest.warns(DeprecationWarning, match=f"Where.{name} is deprecated: use {member.name}$") as caught:
+        assert getattr(Where, name) is Where[name] is member
+    assert [warning.filename for warning in caught] == [__file__, __file__]
+    assert Where(name.lower()) is Where[member.name] is member
+    assert {name, member.name} <= set(dir(Where))
+
+
+def test_star_import_of_the_api_includes_its_deprecated_names():
+    with pytest.warns(DeprecationWarning, match="WebFailed is deprecated"):
+        assert run_import("from strongroom_node.sdk.api import *")["WebFailed"] is WebRequestFailed
 
 
 def test_renamed_field_keeps_its_position():

@@ -16,7 +16,7 @@ def test_rows_are_sorted_and_aligned():
 
 
 def test_banner_shows_environment_variable_names_without_their_values():
-    rows = build_configuration_rows(build_dev_config(), ["VAULT_TOKEN", "A"], "3.11", is_locked=True)
+    rows = build_configuration_rows(build_dev_config(), ["VAULT_TOKEN", "A"], "3.11", is_memory_locked=True)
     assert rows["Environment Variables"] == "A, VAULT_TOKEN"
     assert rows["Mlock"] == "supported: true, enabled: true"
     assert rows["Listener 1"] == (

@@ -94,8 +94,8 @@ def test_certificate_validity_metrics_follow_a_reload(tmp_path):
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
     settings = build_listener_settings(config, 90.0)
     tls_listener, plain = (
-        SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
-        SimpleNamespace(context=None),
+        SimpleNamespace(tls_context=create_tls_context(settings.tls), settings=settings),
+        SimpleNamespace(tls_context=None),
     )
     label = (("listener", "127.0.0.1:8200"),)
     assert list(collect_certificate_metrics([tls_listener, plain])) == [
@@ -103,7 +103,7 @@ def test_certificate_validity_metrics_follow_a_reload(tmp_path):
         MetricReading("listener.certificate.ends", first[1], label),
     ]
     second = write_certificate(60)
-    load_certificates(tls_listener.context, settings.tls)
+    load_certificates(tls_listener.tls_context, settings.tls)
     assert [reading.value for reading in collect_certificate_metrics([tls_listener])] == list(second)
     assert second[1] >= first[1] + 29 * DAY.total_seconds()
 
@@ -115,8 +115,8 @@ def test_expired_or_not_yet_valid_certificate_is_logged(tmp_path):
     config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
     settings = build_listener_settings(config, 90.0)
     listeners = [
-        SimpleNamespace(context=create_tls_context(settings.tls), settings=settings),
-        SimpleNamespace(context=None),
+        SimpleNamespace(tls_context=create_tls_context(settings.tls), settings=settings),
+        SimpleNamespace(tls_context=None),
     ]
     not_before, not_after = (
         getattr(issued.certificate, f"not_valid_{time_point}_utc") for time_point in ("before", "after")

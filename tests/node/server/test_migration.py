@@ -30,7 +30,7 @@ def hash_source_records(file) -> str:
     async def read() -> str:
         kind, config = read_storage_stanza([str(file)], {}, "storage_source")
         digest = hashlib.sha256()
-        async with TRANSFERS[kind].state(config) as state:
+        async with TRANSFERS[kind].open_state(config) as state:
             for key, record in state.records():
                 digest.update(len(key).to_bytes(4) + key + record)
         return digest.hexdigest()

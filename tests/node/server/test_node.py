@@ -169,7 +169,7 @@ async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_fi
         write("debug", "24h")
         file.write_text(file.read_text() + 'user_lockout "all" { lockout_threshold = 9 }')
         assert node.reload({})
-        assert node.core.components.lockout.server == {"all": {"lockout_threshold": 9}}
+        assert node.core.components.lockout.server_config == {"all": {"lockout_threshold": 9}}
         assert node.core.host.log_levels()["core"] == "debug"
         assert (await get(url, context=trust_second))[0] == 200
         assert "changed setting requires a restart: setting=max_lease_ttl" in node.stream.getvalue()

@@ -79,7 +79,7 @@ def test_core_and_metrics_settings_are_derived_from_the_configuration(file):
     assert core_config.user_lockout == {"all": {"lockout_threshold": 3}}
     assert core_config.sanitized["storage"]["type"] == "file"
     metrics = build_metrics_settings(config)
-    assert (metrics.hostname, metrics.usage_seconds, metrics.prometheus_seconds) == ("", 0.0, 30.0)
+    assert (metrics.hostname, metrics.usage_period_seconds, metrics.prometheus_retention_seconds) == ("", 0.0, 30.0)
 
 
 def test_a_wildcard_address_is_not_advertised(file):

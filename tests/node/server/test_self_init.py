@@ -65,7 +65,7 @@ async def running_node(path, environ=ENVIRONMENT, *, waits=True, **flags):
     try:
         await node.start()
         if waits:
-            await wait_until(lambda: node.core.activity.is_running or node.shutdown_requested.is_set())
+            await wait_until(lambda: node.core.active_duties.is_running or node.shutdown_requested.is_set())
         yield node
     finally:
         await node.stop()

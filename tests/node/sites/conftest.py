@@ -156,7 +156,7 @@ class Pair:
     async def partition(self):
         """Cut the link, and wait until no response can still arrive."""
         self.is_partitioned = True
-        await self.until(lambda: any(site.core.replication.context.problem for site in self.sites))
+        await self.until(lambda: any(site.core.replication.context.last_error for site in self.sites))
 
 
 @pytest.fixture

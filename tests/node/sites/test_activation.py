@@ -67,7 +67,7 @@ async def test_revoked_secondary_receives_neither_later_writes_nor_the_rotated_b
     await pair.link()
     await pair.east.dr("primary/revoke-secondary", id="west")
     await pair.east.request("update", "kv/data/later", data={"a": "b"})
-    await pair.until(lambda: "revoked" in pair.west.core.replication.context.problem)
+    await pair.until(lambda: "revoked" in pair.west.core.replication.context.last_error)
     assert [site.store.barrier.keyring.status().term for site in pair.sites] == [2, 1]
     assert not any(b"later" in key for key in pair.west.read_records())
 

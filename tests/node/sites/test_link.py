@@ -156,6 +156,6 @@ async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):
     await pair.east.dr("primary/enable")
     await pair.follow("enable", pair.west, await pair.issue_token(pair.east))
     context = pair.west.core.replication.context
-    await pair.until(lambda: context.problem or pair.west.phase != "copying")
+    await pair.until(lambda: context.last_error or pair.west.phase != "copying")
     assert pair.west.phase == "copying"
-    assert "truncated" in context.problem
+    assert "truncated" in context.last_error

@@ -28,7 +28,7 @@ async def test_a_restore_that_was_uploading_during_a_demotion_is_rejected(pair):
     await pair.link()
     gate = asyncio.Event()
     restoring = asyncio.create_task(east.request("update", SNAPSHOT, upload=Body(snapshot, gate=gate)))
-    await pair.until(lambda: east.core.cluster.archives.restorer.is_busy)
+    await pair.until(lambda: east.core.cluster.snapshot_services.restorer.is_busy)
     await east.dr("primary/demote")
     before = east.read_records()
     gate.set()
@@ -42,7 +42,7 @@ async def test_a_restore_that_was_uploading_during_a_demotion_is_rejected(pair):
 async def test_a_restore_does_not_undo_an_acknowledged_demotion_or_revocation(pair, monkeypatch):
     east = pair.east
     await pair.link()
-    snapshot, target = await save_snapshot(east), east.core.cluster.archives.restorer._target
+    snapshot, target = await save_snapshot(east), east.core.cluster.snapshot_services.restorer._target
     install, is_staged, gate = target.restore, asyncio.Event(), asyncio.Event()
 
     async def install_later(draft):
@@ -117,7 +117,7 @@ async def test_new_replication_link_does_not_report_the_primarys_encryption_coun
     east, west = pair.east, pair.west
     await pair.link()
     barrier = east.store.barrier
-    barrier.keys.by_term[barrier.keyring.status().term].sealed += 1_000_000
+    barrier.keys.by_term[barrier.keyring.status().term].encryptions += 1_000_000
     await barrier.keyring.set_rotation(barrier.keyring.rotation)  # stores the count
     await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
     await pair.converge(east, west)
@@ -191,7 +191,7 @@ async def test_full_copy_is_not_installed_if_the_primary_was_changed_during_its_
         await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
         await east.request("update", "kv/data/a", data={"a": "b"})
         pair.is_partitioned = True
-    await pair.until(lambda: west.core.replication.context.problem)
+    await pair.until(lambda: west.core.replication.context.last_error)
     assert west.phase == "copying"
 
 

@@ -47,7 +47,7 @@ def select_gauges(readings):
 async def collect_periodic_gauges(node):
     """Return the gauges that are collected only periodically, because there may be a million leases."""
     metrics = Metrics()
-    await UsageCollector(node.core, metrics).count()
+    await UsageCollector(node.core, metrics).refresh_gauges()
     return select_gauges(metrics.usage)
 
 

@@ -61,7 +61,7 @@ async def test_status_metric_and_log_show_the_hold_until_the_activation(node):
     await node.core.components.hold.start({}, node.time)
     assert read_indicators() == (True, True, True, 1)
     with capture_logs() as logs:
-        node.core.activity.restart()
+        node.core.active_duties.restart()
         await wait_until(lambda: any("on hold" in entry["event"] for entry in logs))
     await node.request("update", "sys/takeover/activate")
     assert read_indicators() == (None, None, False, 0)

@@ -22,9 +22,9 @@ def test_declared_names_are_sorted_and_unique():
 
 def test_requests_are_counted_by_operation_and_mount():
     metrics = Metrics()
-    metrics.request(0.002, "secret/", "read")
-    metrics.request(0.004, "auth/userpass/", "update", is_login=True)
-    metrics.request(0.001, "", "read")
+    metrics.record_request(0.002, "secret/", "read")
+    metrics.record_request(0.004, "auth/userpass/", "update", is_login=True)
+    metrics.record_request(0.001, "", "read")
     text = scrape(metrics)
     assert "vault_core_handle_request_count 2\n" in text
     assert "vault_core_handle_login_request_count 1\n" in text
@@ -50,7 +50,7 @@ def test_calls_of_a_seal_are_counted():
 def test_prometheus_scrape_is_parsable_and_has_no_duplicate_metric_names():
     metrics = Metrics()
     for mount in ("a-b/", "a/b/", "ä/"):
-        metrics.request(0.001, mount, "read")
+        metrics.record_request(0.001, mount, "read")
     metrics.record_token_created("userpass", 'auth/"x"/', 3600, "service")
     names = [family.name for family in text_string_to_metric_families(scrape(metrics))]
     assert len(names) == len(set(names))
@@ -59,7 +59,7 @@ def test_prometheus_scrape_is_parsable_and_has_no_duplicate_metric_names():
 def test_route_series_are_bounded_and_dropped_on_unmount():
     metrics = Metrics(MetricsSettings(series_max=5))
     for number in range(100):
-        metrics.request(0.001, f"m{number}/", "read")
+        metrics.record_request(0.001, f"m{number}/", "read")
     assert scrape(metrics).count("# TYPE vault_route_") == 5
     metrics.drop_unmounted_routes({"m1/"})
     assert scrape(metrics).count("# TYPE vault_route_") == 1
@@ -107,7 +107,7 @@ def test_default_format_is_json_and_the_accept_header_selects_prometheus():
     ("settings", "requested_format", "text"),
     [
         (MetricsSettings(), "odd", b'metric response format "odd" unknown'),
-        (MetricsSettings(prometheus_seconds=0), "prometheus", b"prometheus is not enabled"),
+        (MetricsSettings(prometheus_retention_seconds=0), "prometheus", b"prometheus is not enabled"),
     ],
 )
 def test_unknown_or_disabled_format_is_rejected_in_plain_text(settings, requested_format, text):
@@ -121,7 +121,7 @@ def read_in_flight_metric():
 
 def test_metric_names_can_be_filtered_prefixed_and_labelled_with_the_host():
     metrics = Metrics(MetricsSettings(prefix="v", hostname="h1", filters=("-v.core", "+v.core.in_flight", "-v.route")))
-    metrics.request(0.001, "secret/", "read")
+    metrics.record_request(0.001, "secret/", "read")
     metrics.readings.append(read_in_flight_metric)
     text = scrape(metrics)
     assert "v_h1_core_in_flight_requests" in text
@@ -144,7 +144,9 @@ def test_token_ttls_map_to_the_bucket_labels_of_vault(seconds, label):
 
 def test_recording_request_metrics_is_fast():
     metrics = Metrics()
-    seconds = min(timeit.repeat(lambda: metrics.request(0.001, "secret/", "read"), number=1000, repeat=20)) / 1000
+    seconds = (
+        min(timeit.repeat(lambda: metrics.record_request(0.001, "secret/", "read"), number=1000, repeat=20)) / 1000
+    )
     assert seconds < 1e-5  # typically under 1 us; the margin is for busy machines
 
 

@@ -152,9 +152,9 @@ async def test_next_active_node_delivers_queued_and_uncollected_events(hook):
     await hook.write_secrets("delivered", "in-flight", "queued")
     await hook.wait_for_status(delivered=1, queued=2)
     await wait_until(lambda: len(hook.receiver.requests) == 2)
-    await hook.node.core.activity.stop()
+    await hook.node.core.active_duties.stop()
     await hook.write_secrets("uncollected")
-    await hook.node.core.activity.start()
+    await hook.node.core.active_duties.start()
     await hook.wait_for_status(delivered=4, gaps=0)
     assert hook.receiver.list_subjects() == ["delivered", "in-flight", "in-flight", "queued", "uncollected"]
 
@@ -179,10 +179,10 @@ async def test_late_commit_of_the_previous_sender_does_not_drop_the_next_event(h
 
 async def test_gap_in_the_log_is_reported_and_recording_resumes(hook):
     await hook.create()
-    await hook.node.core.activity.stop()
+    await hook.node.core.active_duties.stop()
     await hook.node.core.components.node.event_log.stop_recording()
     await hook.write_secrets("unrecorded")
-    await hook.node.core.activity.start()
+    await hook.node.core.active_duties.start()
     await hook.wait_for_status(gaps=1)
     await hook.write_secrets("a")
     await hook.wait_for_status(delivered=2)

@@ -120,7 +120,7 @@ async def test_encryption_counts_persist_and_trigger_automatic_rotation(vault: A
     barrier.unseal(ROOT)
     assert barrier.keyring.status().encryptions == 3
     assert not await barrier.keyring.maintain()
-    barrier.keys.by_term[1].sealed = OPERATIONS_MAX_DEFAULT
+    barrier.keys.by_term[1].encryptions = OPERATIONS_MAX_DEFAULT
     assert await barrier.keyring.maintain()
     assert barrier.keyring.status().term == 2
     await barrier.keyring.set_rotation(RotationConfig(interval_seconds=24 * 3600))

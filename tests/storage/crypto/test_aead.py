@@ -25,9 +25,9 @@ def test_published_test_vector_decrypts() -> None:
 
 
 def test_key_is_exhausted_at_the_message_limit() -> None:
-    key = AEAD(bytes(32), sealed=aead.MESSAGES_MAX - 1)
+    key = AEAD(bytes(32), encryptions=aead.MESSAGES_MAX - 1)
     key.seal(b"", b"")
-    assert key.sealed == aead.MESSAGES_MAX
+    assert key.encryptions == aead.MESSAGES_MAX
     with pytest.raises(KeyTermExhausted):
         key.seal(b"", b"")
 

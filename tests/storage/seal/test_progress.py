@@ -16,7 +16,7 @@ from strongroom_storage.seal.progress import (
 )
 from strongroom_storage.seal.shares import SharePlan
 
-REKEY_PARAMETERS = RekeyParameters(SharePlan(3, 2), is_verified=True)
+REKEY_PARAMETERS = RekeyParameters(SharePlan(3, 2), requires_verification=True)
 
 
 def test_unseal_attempt_keeps_its_first_nonce_and_completes_at_the_threshold():
@@ -98,7 +98,7 @@ def test_rekey_verification_holds_the_new_key_until_new_shares_are_submitted():
     with pytest.raises(CeremonyRejected, match="verify operation"):
         progress.offer_verification("v", b"a" * 33)
     progress.restart_verification("w")
-    assert (progress.verification_nonce, len(progress.verified)) == ("w", 0)
+    assert (progress.verification_nonce, len(progress.verification_shares)) == ("w", 0)
     assert progress.offer_verification("w", b"a" * 33) is None
     assert progress.offer_verification("w", b"b" * 33) is not None
     assert progress.matches(b"new" * 8)

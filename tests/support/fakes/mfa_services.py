@@ -10,7 +10,7 @@ import json
 from email.utils import parsedate_to_datetime
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
-from strongroom_node.sdk.web import WebFailed, WebResponse
+from strongroom_node.sdk.web import WebRequestFailed, WebResponse
 from strongroom_node.sdk.web.response import WebDisconnected
 
 DATE_SECONDS_MAX = 300
@@ -31,7 +31,7 @@ class FakeService:
 
     async def request(self, method, url, *, headers=None, body=None, seconds=10.0):
         if self.is_away:
-            raise WebFailed("cannot connect: connection refused")
+            raise WebRequestFailed("cannot connect: connection refused")
         if self.disconnects:
             self.disconnects -= 1
             raise WebDisconnected("the server closed the connection")

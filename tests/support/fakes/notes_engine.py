@@ -42,7 +42,7 @@ ENGINE = EngineType(
         *NOTES.paths("notes/{name}", help="Manage notes.", list_help="List notes.", **RECORD),
         Path(
             "repeat/{name}",
-            fields={"name": Text("Name of the note.", of="notes"), "times": Int("How often.", required=True)},
+            fields={"name": Text("Name of the note.", values_from="notes"), "times": Int("How often.", required=True)},
             update=repeat,
             response_fields={"repeated": Text("The repeated text.")},
             help="Repeat a note.",

@@ -5,7 +5,7 @@ async def revoke_all_due(worker):
     """Revoke what is due in an expiration worker, and run its tasks. Return the next due time, or None."""
     while True:
         next_due_time = await worker.scan_due()
-        if not (await worker.systems.running.join() or await worker._tasks.running.join()):
+        if not (await worker.revocation_queues.running.join() or await worker._tasks.running.join()):
             return next_due_time
 
 

@@ -5,7 +5,7 @@ from support.harness.node import running_node
 
 from strongroom_node.engines.nomad import credentials
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
-from strongroom_node.sdk.web import WebClient, WebFailed
+from strongroom_node.sdk.web import WebClient, WebRequestFailed
 
 REVOKE_ALL = "sys/leases/revoke-prefix/nomad/creds"
 
@@ -54,7 +54,7 @@ class NomadSuite:
         async def interrupt(*arguments, **options):
             if is_created:
                 await send_request(*arguments, **options)
-            raise WebFailed("the server closed the connection")
+            raise WebRequestFailed("the server closed the connection")
 
         with monkeypatch.context() as patched:
             patched.setattr(WebClient, "send_request", interrupt)

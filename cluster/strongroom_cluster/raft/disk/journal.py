@@ -108,8 +108,8 @@ class RaftJournal:
         self.commit_index = base[0]
         self._load(base)
         self.durable_index = self.last_index
-        self.acknowledged = AckWatermark(watermark_storage or MemoryWatermark(), self.end)
-        self._assume_vote_cast(max(self.acknowledged.term, self.last_term))
+        self.ack_watermark = AckWatermark(watermark_storage or MemoryWatermark(), self.end)
+        self._assume_vote_cast(max(self.ack_watermark.term, self.last_term))
 
     def _load(self, base: tuple[int, int]) -> None:
         """Read the trailing entries. Raises LogDiverged if the journal ends before the state machine."""
@@ -224,7 +224,7 @@ class RaftJournal:
         self.is_full = False
         self._storage.reset(index)
         self._entries = [(bytes([KIND_NOOP]), index, term)]
-        self.acknowledged.restart(self.end)
+        self.ack_watermark.restart(self.end)
         self._bytes = 0
         self._members.clear()
         self.restores.clear()
@@ -256,7 +256,7 @@ class RaftJournal:
                 if isinstance(step, int):
                     storage.sync()
                     durable_count = position
-                    self.acknowledged.truncate_after(step)
+                    self.ack_watermark.truncate_after(step)
                     storage.truncate_after(step)
                     durable_count = position + 1
                 else:
@@ -269,7 +269,7 @@ class RaftJournal:
             self._unwritten_steps = steps[durable_count:]
         last_entry = next((step for step in reversed(steps[:durable_count]) if not isinstance(step, int)), None)
         if last_entry is not None:
-            self.acknowledged.advance(LogEnd(last_entry[2], last_entry[1]))
+            self.ack_watermark.advance(LogEnd(last_entry[2], last_entry[1]))
 
     def mark_written(self) -> None:
         """Mark the written entries as durable, except those truncated in the meantime or left unwritten by a full disk.
@@ -288,8 +288,8 @@ class RaftJournal:
                 self._queue_step(step)
         self.durable_index = max(self.durable_index, written_index)
         self._in_flight_last_index = -1
-        if self.acknowledged.is_missing:
-            self.acknowledged.clear_missing_if_recovered(
+        if self.ack_watermark.has_missing_entries:
+            self.ack_watermark.clear_missing_if_recovered(
                 LogEnd(self.entry_at(self.durable_index)[2], self.durable_index)
             )
 
@@ -372,7 +372,7 @@ class RaftJournal:
         """Persist the term and vote before any message that depends on them is sent. Raises JournalFull."""
         if (term, votedForNodeId) != (self._term, self._vote):
             self._vote_store.save(term, votedForNodeId)
-            self.acknowledged.save_term(term)
+            self.ack_watermark.save_term(term)
             self._term, self._vote = term, votedForNodeId
 
     def getCurrentTerm(self) -> int:  # noqa: N802  -- pysyncobj's name
@@ -392,4 +392,4 @@ class RaftJournal:
     def close(self) -> None:
         """Close the files. Idempotent."""
         self._storage.close()
-        self.acknowledged.close()
+        self.ack_watermark.close()

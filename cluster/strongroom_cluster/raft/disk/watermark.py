@@ -75,7 +75,7 @@ class MemoryWatermark:
 
 
 class AckWatermark:
-    """The last entry that a node may have acknowledged, and whether its log ends before that entry (`is_missing`).
+    """The last entry that a node may have acknowledged, and whether its log ends before that entry.
 
     While entries are missing, the watermark is not lowered and the node neither votes nor campaigns.
     """
@@ -83,7 +83,7 @@ class AckWatermark:
     def __init__(self, storage: WatermarkStorage, end: LogEnd) -> None:
         self._storage = storage
         self.watermark, self.term = storage.load()
-        self.is_missing = end < self.watermark
+        self.has_missing_entries = end < self.watermark
         self.advance(end)
 
     def advance(self, end: LogEnd) -> None:
@@ -96,29 +96,29 @@ class AckWatermark:
 
         The change is synced first: a power failure in between must not leave a watermark without its entry.
         """
-        if self.watermark.last_index > index and not self.is_missing:
+        if self.watermark.last_index > index and not self.has_missing_entries:
             self._set_watermark(EMPTY_LOG_END, is_synced=True)
 
     def restart(self, end: LogEnd) -> None:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
-        if end > self.watermark or not self.is_missing:
+        if end > self.watermark or not self.has_missing_entries:
             self._set_watermark(end)
         self.clear_missing_if_recovered(end)
 
     def clear_missing_if_recovered(self, end: LogEnd) -> None:
-        """Clear `is_missing` once the log's `end` is at least as up-to-date as the watermark.
+        """Clear `has_missing_entries` once the log's `end` is at least as up-to-date as the watermark.
 
         An entry from a later leader also qualifies. By Leader Completeness, every committed entry precedes it, and
         uncommitted entries may be lost.
         """
-        if self.is_missing and end >= self.watermark:
-            self.is_missing = False
+        if self.has_missing_entries and end >= self.watermark:
+            self.has_missing_entries = False
             _log.info("missing acknowledged entries recovered from the leader", term=end.term, index=end.last_index)
 
     def accept_loss(self, end: LogEnd) -> None:
         """Lower the watermark to `end` because an operator has accepted the loss."""
         self._set_watermark(end, is_synced=True)
-        self.is_missing = False
+        self.has_missing_entries = False
 
     def save_term(self, term: int) -> None:
         """Record that the vote file holds `term`."""

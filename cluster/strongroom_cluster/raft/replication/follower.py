@@ -23,7 +23,7 @@ class FollowerReplication:
         configuration: ClusterConfiguration,
         *,
         elections: Elections,
-        restoration: RestoreCoordinator,
+        restore_coordinator: RestoreCoordinator,
         reads: FollowerReads,
         deferred_ack: DeferredAck,
     ) -> None:
@@ -31,7 +31,7 @@ class FollowerReplication:
         self._raft = raft
         self._configuration = configuration
         self._elections = elections
-        self._restoration = restoration
+        self._restoration = restore_coordinator
         self._reads = reads
         self._deferred_ack = deferred_ack
         self.verified = (0, 0)

@@ -25,26 +25,26 @@ class LeaderReplication:
         *,
         disks: DiskMonitor,
         catchup: SnapshotCatchup,
-        restoration: RestoreCoordinator,
+        restore_coordinator: RestoreCoordinator,
     ) -> None:
         self._context = context
         self._raft = raft
         self._configuration = configuration
         self._disks = disks
         self._catchup = catchup
-        self._restoration = restoration
+        self._restoration = restore_coordinator
         self.reads = LeaderReads()
         self._round = 0
-        self._sent = (0, 0)  # last index and commit index of the last round
+        self._last_sent_indexes = (0, 0)  # last index and commit index of the last round
         self._sent_at = 0.0
 
     def begin_term(self) -> None:
         """Reset the record of the last round for a new term."""
-        self._sent = (0, 0)
+        self._last_sent_indexes = (0, 0)
 
     def is_round_due(self, current_time: float) -> bool:
         """Return whether a round is due: immediately for new entries, or after a tick for a new commit index alone."""
-        last_index, commit_index = self._sent
+        last_index, commit_index = self._last_sent_indexes
         if last_index != self._context.journal.last_index:
             return True
         return (
@@ -55,7 +55,7 @@ class LeaderReplication:
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
         self.begin_round()
-        self._sent = (self._context.journal.last_index, self._raft.commit_index)
+        self._last_sent_indexes = (self._context.journal.last_index, self._raft.commit_index)
         self._sent_at = now()
         configuration = self._configuration
         for peer, progress in configuration.progress.items():

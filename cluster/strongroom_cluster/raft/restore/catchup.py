@@ -75,8 +75,9 @@ class SnapshotCatchup:
         self._incoming: SnapshotWriter | None = None
         self._incoming_from = ""
         self._is_finishing = False
-        self._ready: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None  # complete, waiting for the disk
-        self._full_until = 0.0
+        # A complete snapshot that waits for the journal write in progress.
+        self._pending_install: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None
+        self._disk_full_until = 0.0
         self._outgoing_timers: dict[str, _ProgressTimer] = {}
         self._incoming_timer = _ProgressTimer(0.0)
 
@@ -107,13 +108,13 @@ class SnapshotCatchup:
         is_first = True
         while outgoing.may_send or is_first:
             is_first = False
-            offset = outgoing.sent if outgoing.may_send else outgoing.confirmed
+            offset = outgoing.sent_bytes if outgoing.may_send else outgoing.acked_bytes
             size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
             data, is_last = reader.read(offset, size) if size else (b"", False)
             part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, offset, data, is_last, round_number)
             self._context.network.send(peer, part)
             if size:
-                outgoing.sent = offset + len(data)
+                outgoing.sent_bytes = offset + len(data)
                 outgoing.is_all_sent = is_last
 
     def on_ack(self, peer: str, message: wire.SnapshotAck) -> None:
@@ -126,7 +127,7 @@ class SnapshotCatchup:
             timer = self._outgoing_timers[peer]
             if timer.is_due(now()):
                 self._context.events.log(
-                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.build_log_fields(outgoing.confirmed, now())
+                    RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.build_log_fields(outgoing.acked_bytes, now())
                 )
             if outgoing.may_send:
                 self._send_parts(peer, outgoing, message.round)
@@ -139,7 +140,9 @@ class SnapshotCatchup:
         if outgoing is not None and timer is not None and outgoing.is_all_sent:
             self._context.stats.snapshots_sent += 1
             self._context.stats.snapshot_send_seconds.observe(timer.compute_elapsed_seconds(now()))
-            self._context.events.log(RaftEvent.SNAPSHOT_SENT, peer=peer, **timer.build_log_fields(outgoing.sent, now()))
+            self._context.events.log(
+                RaftEvent.SNAPSHOT_SENT, peer=peer, **timer.build_log_fields(outgoing.sent_bytes, now())
+            )
 
     # Follower side
 
@@ -157,7 +160,7 @@ class SnapshotCatchup:
             if incoming is not None:
                 incoming.close()
                 self._incoming = None
-            if self._full_until > now() or not (part.data or part.is_last):
+            if self._disk_full_until > now() or not (part.data or part.is_last):
                 self._request_offset(peer, part, 0)
                 return
             incoming = self._incoming = self._machine.begin_snapshot(part.state_index, part.state_term)
@@ -188,7 +191,7 @@ class SnapshotCatchup:
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
-        disk_status = self._context.space.disk_status if self._full_until <= now() else DiskStatus.NONE
+        disk_status = self._context.space.disk_status if self._disk_full_until <= now() else DiskStatus.NONE
         self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, disk_status))
 
     def _abandon_snapshot(
@@ -198,7 +201,7 @@ class SnapshotCatchup:
         self._incoming = None
         incoming.close()
         if isinstance(error, JournalFull) or is_disk_full_error(error):
-            self._full_until = now() + DISK_FULL_RETRY_SECONDS
+            self._disk_full_until = now() + DISK_FULL_RETRY_SECONDS
         reason = str(error) or repr(error)
         self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=reason)
         self._request_offset(peer, part, 0)
@@ -228,15 +231,15 @@ class SnapshotCatchup:
             self._is_finishing = False
             self._abandon_snapshot(peer, part, incoming, error)
             return
-        self._ready = (peer, part, incoming)
+        self._pending_install = (peer, part, incoming)
         self.install_if_ready()
 
     def install_if_ready(self) -> None:
         """Install a complete snapshot. Installing resets the journal, so it waits for a journal write in progress."""
-        if self._ready is None or self._context.journal.is_writing:
+        if self._pending_install is None or self._context.journal.is_writing:
             return
-        peer, part, incoming = self._ready
-        self._ready = self._incoming = None
+        peer, part, incoming = self._pending_install
+        self._pending_install = self._incoming = None
         self._is_finishing = False
         if self._ack_if_in_log(peer, part):
             incoming.close()
@@ -267,7 +270,7 @@ class SnapshotCatchup:
 
     def discard_incoming(self) -> None:
         """Discard any incoming snapshot because this node is withdrawing from the cluster."""
-        incoming, self._incoming, self._ready = self._incoming, None, None
+        incoming, self._incoming, self._pending_install = self._incoming, None, None
         self._is_finishing = False
         if incoming is not None:
             incoming.close()

@@ -44,7 +44,8 @@ REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
 STAGED_TTL_SECONDS: Final = 600.0
 
-RestoreCallback = Callable[[int | None], None]
+# Called once with the index of the applied entry, or with None if another leader overwrote the entry.
+ProposalCallback = Callable[[int | None], None]
 
 
 class RestoreHost(Protocol):
@@ -60,7 +61,7 @@ class RestoreHost(Protocol):
         """Return whether entries may be appended now."""
         ...
 
-    def append(self, data: bytes, on_settled: RestoreCallback) -> int:
+    def append(self, data: bytes, on_settled: ProposalCallback) -> int:
         """Append an entry and return its index."""
         ...
 
@@ -70,7 +71,7 @@ class _RestoreRequest(NamedTuple):
 
     stage: bytes
     term: int
-    on_settled: RestoreCallback
+    on_settled: ProposalCallback
     on_appended: Callable[[int], None]
     on_failed: Callable[[str], None]
 
@@ -78,7 +79,7 @@ class _RestoreRequest(NamedTuple):
 @dataclass(slots=True)
 class _OutgoingState:
     stage: bytes
-    outgoing: OutgoingSnapshot
+    snapshot: OutgoingSnapshot
     rounds_without_response: int = 0
 
 
@@ -123,7 +124,7 @@ class RestoreCoordinator:
     def begin(
         self,
         stage: bytes,
-        on_settled: RestoreCallback,
+        on_settled: ProposalCallback,
         on_appended: Callable[[int], None],
         on_failed: Callable[[str], None],
     ) -> None:
@@ -263,7 +264,7 @@ class RestoreCoordinator:
             outgoing = self._outgoing[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
         else:
             outgoing.rounds_without_response += 1
-            outgoing.outgoing.count_round()
+            outgoing.snapshot.count_round()
         self._send_parts(peer, outgoing, round_number)
 
     def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
@@ -278,12 +279,12 @@ class RestoreCoordinator:
         return next((stage for stage in needed_stages if stage not in peer_stages and self._stages.has(stage)), None)
 
     def _send_parts(self, peer: str, transfer: _OutgoingState, round_number: int) -> None:
-        outgoing = transfer.outgoing
-        while not outgoing.is_all_sent and outgoing.sent - outgoing.confirmed < WINDOW_BYTES:
-            data, is_last = outgoing.reader.read(outgoing.sent, PART_BYTES)
-            part = wire.StagePart(self._raft.term, transfer.stage, outgoing.sent, data, is_last, round_number)
+        outgoing = transfer.snapshot
+        while not outgoing.is_all_sent and outgoing.sent_bytes - outgoing.acked_bytes < WINDOW_BYTES:
+            data, is_last = outgoing.reader.read(outgoing.sent_bytes, PART_BYTES)
+            part = wire.StagePart(self._raft.term, transfer.stage, outgoing.sent_bytes, data, is_last, round_number)
             self._context.network.send(peer, part)
-            outgoing.sent += len(data)
+            outgoing.sent_bytes += len(data)
             outgoing.is_all_sent = is_last
 
     def _on_ack(self, peer: str, message: wire.StageAck) -> None:
@@ -309,14 +310,14 @@ class RestoreCoordinator:
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage == message.stage:
             outgoing.rounds_without_response = 0
-            if outgoing.outgoing.acknowledge(message.offset):
+            if outgoing.snapshot.acknowledge(message.offset):
                 self._progress_at = now()
                 self._send_parts(peer, outgoing, message.round)
 
     def _stop_sending(self, peer: str) -> None:
         outgoing = self._outgoing.pop(peer, None)
         if outgoing is not None:
-            outgoing.outgoing.reader.close()
+            outgoing.snapshot.reader.close()
 
     # Follower side
 

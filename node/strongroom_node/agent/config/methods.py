@@ -102,12 +102,12 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
     "userpass": _PASSWORD,
 }
 
-_NOT_IN_SERVER: Final = frozenset({"alicloud", "cf", "kerberos", "oci", "pcf"})
+_UNSUPPORTED_METHODS: Final = frozenset({"alicloud", "cf", "kerberos", "oci", "pcf"})
 
 
 def explain_unsupported(method_type: str) -> str:
     """Explain why a method that is not in `METHODS` cannot be used."""
     if method_type == "oidc":
         return 'auth method "oidc" requires a browser; use "jwt"'
-    problem = "is not supported" if method_type in _NOT_IN_SERVER else "is unknown"
+    problem = "is not supported" if method_type in _UNSUPPORTED_METHODS else "is unknown"
     return f'auth method "{method_type}" {problem}; use one of {", ".join(METHODS)}'

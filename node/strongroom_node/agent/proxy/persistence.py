@@ -52,7 +52,7 @@ class PersistentCache:
         self._runtime, self._config, self._auth, self._leases = runtime, config, auth, leases
         self._path = Path(config.path) / FILE_NAME
         self._changed = asyncio.Event() if leases is None else leases.changed
-        self._is_writing = True
+        self._is_write_enabled = True
         self._is_failing = False
         try:
             self._account_token = Path(config.service_account_token_file).read_bytes().strip()
@@ -79,7 +79,7 @@ class PersistentCache:
         """Write the file if anything has changed. After a failure, the next call tries again."""
         is_changed = self._changed.is_set()
         self._changed.clear()
-        if not is_changed or not self._is_writing:
+        if not is_changed or not self._is_write_enabled:
             return
         self._contents.records = [] if self._leases is None else self._leases.list_records()
         try:
@@ -115,7 +115,7 @@ class PersistentCache:
                 contents = decrypt_contents(file.read(FILE_BYTES_MAX + 1), self._account_token)
             if not self._config.keep_after_import:
                 self._path.unlink()
-                self._is_writing = False
+                self._is_write_enabled = False
         except FileNotFoundError:
             return CacheContents()
         except (OSError, CacheFileInvalid) as error:

@@ -49,11 +49,11 @@ class _Entry:
 
     subscription: Subscription = field(init=False)
     cleanup: ExitStack = field(default_factory=ExitStack)
-    invalidations: asyncio.Event = field(default_factory=asyncio.Event)
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
     generation: int = 0
     """Counts invalidations. A response is cached only if none happened while it was in flight."""
     response: Response | None = None
-    key: str = ""
+    request_key: str = ""
     fetched_at: float = 0.0
 
     def invalidate(self) -> None:
@@ -62,7 +62,7 @@ class _Entry:
 
     def handle_change(self) -> None:
         self.invalidate()
-        self.invalidations.set()
+        self.changed.set()
 
 
 class StaticSecretCache:
@@ -80,7 +80,7 @@ class StaticSecretCache:
         """Return the response that this token got before, if the server is watching the secret for it right now."""
         entry_key = _EntryKey(request.token, request.namespace, request.api_path)
         entry = self._entries.get(entry_key)
-        if entry is None or entry.response is None or entry.key != request.compute_key(_CLIENT_HEADERS):
+        if entry is None or entry.response is None or entry.request_key != request.compute_key(_CLIENT_HEADERS):
             return None
         age_seconds = self._clock.monotonic() - entry.fetched_at
         if not entry.subscription.is_open or age_seconds >= self._age_seconds_max:
@@ -101,7 +101,7 @@ class StaticSecretCache:
             entry = self._entries.get(entry_key) or self._watch(entry_key)
             with suppress(TimeoutError):
                 async with asyncio.timeout(INDEX_WAIT_SECONDS):
-                    await entry.invalidations.wait()
+                    await entry.changed.wait()
             if not entry.subscription.index:
                 return response
         # Index 0 means "absent". It could hide a secret that is created, read and deleted between two comparisons.
@@ -109,7 +109,7 @@ class StaticSecretCache:
         response = await forward()
         entry.fetched_at, entry.response = started_at, None
         if is_watched and entry.generation == generation and _is_static_secret(response):
-            entry.response, entry.key = response, request.compute_key(_CLIENT_HEADERS)
+            entry.response, entry.request_key = response, request.compute_key(_CLIENT_HEADERS)
             self._enforce_limits()
         return response
 

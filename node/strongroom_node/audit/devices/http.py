@@ -11,7 +11,7 @@ from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
+from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
 
 RESPONSE_TIMEOUT_SECONDS: Final = 5.0
 BODY_BYTES_MAX: Final = 256 << 10
@@ -98,5 +98,5 @@ class HTTPSink:
                 "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=RESPONSE_TIMEOUT_SECONDS
             )
             return asyncio.run_coroutine_threadsafe(request, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
-        except (WebFailed, TimeoutError) as error:
+        except (WebRequestFailed, TimeoutError) as error:
             raise SinkFailed(str(error) or "no response") from error

@@ -45,7 +45,7 @@ async def _sweep_page(engine: AppRoleEngine) -> bool:
             tx.delete(EXPIRY_INDEX + expiry_key)
         for role_prefix in deleted_prefixes:
             has_more = [
-                tx.delete_tree(f"{kind}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for kind in (SECRET_IDS, ACCESSORS)
+                tx.delete_tree(f"{prefix}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for prefix in (SECRET_IDS, ACCESSORS)
             ]
             if not any(has_more):
                 tx.delete(DELETED_ROLES + role_prefix)

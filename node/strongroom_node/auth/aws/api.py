@@ -24,10 +24,10 @@ class EC2Instance:
 
     id: str
     state: str
-    image: str
-    vpc: str
-    subnet: str
-    profile: str
+    image_id: str
+    vpc_id: str
+    subnet_id: str
+    profile_arn: str
     tags: Mapping[str, str]
 
 
@@ -68,8 +68,8 @@ class AWSAccountClient(AWS):
     async def fetch_instance(self, instance_id: str, region: str, account: str) -> EC2Instance:
         """Return a running instance of the account. Raise PermissionDenied if there is none.
 
-        The owner is checked so that a caller from another account, who can name any instance, cannot impersonate one of
-        ours.
+        The owner is checked so that a caller from another account, who can name any instance, cannot impersonate an
+        instance of this account.
         """
         url = self._config.endpoint or f"https://{build_service_host('ec2', region)}"
         try:
@@ -108,7 +108,8 @@ async def create_account_client(engine: AWSAuthEngine, account: str) -> AWSAccou
         if config.access_key
         else await load_node_credentials(engine.system)
     )
-    aws, sts_config = AWSAccountClient(engine, keys), engine.get_sts_role(account)
+    aws = AWSAccountClient(engine, keys)
+    sts_config = engine.get_sts_role(account)
     return (
         aws
         if sts_config is None
@@ -120,9 +121,9 @@ def _parse_instance(item: ET.Element) -> EC2Instance:
     return EC2Instance(
         id=item.findtext("{*}instanceId", ""),
         state=item.findtext("{*}instanceState/{*}name", ""),
-        image=item.findtext("{*}imageId", ""),
-        vpc=item.findtext("{*}vpcId", ""),
-        subnet=item.findtext("{*}subnetId", ""),
-        profile=item.findtext("{*}iamInstanceProfile/{*}arn", ""),
+        image_id=item.findtext("{*}imageId", ""),
+        vpc_id=item.findtext("{*}vpcId", ""),
+        subnet_id=item.findtext("{*}subnetId", ""),
+        profile_arn=item.findtext("{*}iamInstanceProfile/{*}arn", ""),
         tags={tag.findtext("{*}key", ""): tag.findtext("{*}value", "") for tag in item.iterfind("{*}tagSet/{*}item")},
     )

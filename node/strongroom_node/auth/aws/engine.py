@@ -56,12 +56,12 @@ class STSRoleConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A role: who may log in, and with which token parameters.
 
-    `bounds` holds the instance constraints by parameter name, and `principal_ids` holds AWS unique IDs.
+    `constraints` holds the instance constraints by parameter name, and `principal_ids` holds AWS unique IDs.
     """
 
     auth_type: str
     role_id: str
-    bounds: dict[str, tuple[str, ...]] = {}
+    constraints: dict[str, tuple[str, ...]] = msgspec.field(name="bounds", default_factory=dict)
     principals: tuple[str, ...] = ()
     principal_ids: tuple[str, ...] = ()
     resolve_unique_ids: bool = msgspec.field(name="resolves_ids", default=True)

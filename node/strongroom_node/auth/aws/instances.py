@@ -10,20 +10,22 @@ async def check_instance(aws: AWSAccountClient, role: Role, instance: EC2Instanc
     """Raise PermissionDenied unless the instance meets every constraint of the role. An empty value meets none."""
     actual_values = {
         "bound_account_id": account,
-        "bound_ami_id": instance.image,
+        "bound_ami_id": instance.image_id,
         "bound_ec2_instance_id": instance.id,
         "bound_region": region,
-        "bound_subnet_id": instance.subnet,
-        "bound_vpc_id": instance.vpc,
+        "bound_subnet_id": instance.subnet_id,
+        "bound_vpc_id": instance.vpc_id,
     }
     for name, value in actual_values.items():
-        if role.bounds.get(name) and value not in role.bounds[name]:
+        if role.constraints.get(name) and value not in role.constraints[name]:
             raise _build_constraint_error(name)
-    profiles, roles = role.bounds.get("bound_iam_instance_profile_arn"), role.bounds.get("bound_iam_role_arn")
-    if profiles and not matches_bound_arn(instance.profile, profiles):
+    profile_arns = role.constraints.get("bound_iam_instance_profile_arn")
+    role_arns = role.constraints.get("bound_iam_role_arn")
+    if profile_arns and not matches_bound_arn(instance.profile_arn, profile_arns):
         raise _build_constraint_error("bound_iam_instance_profile_arn")
-    if roles and (
-        not instance.profile or not matches_bound_arn(await aws.fetch_profile_role(parse_arn(instance.profile)), roles)
+    if role_arns and (
+        not instance.profile_arn
+        or not matches_bound_arn(await aws.fetch_profile_role(parse_arn(instance.profile_arn)), role_arns)
     ):
         raise _build_constraint_error("bound_iam_role_arn")
 

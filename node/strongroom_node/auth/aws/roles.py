@@ -48,7 +48,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
         "bound_iam_principal_id": role.principal_ids,
         "resolve_aws_unique_ids": role.resolve_unique_ids,
         "role_id": role.role_id,
-        **{name: role.bounds.get(name, ()) for name in INSTANCE_CONSTRAINTS},
+        **{name: role.constraints.get(name, ()) for name in INSTANCE_CONSTRAINTS},
         **{name: getattr(role, name) for name in _COPIED_FIELDS},
     }
     return data | role.token.describe()
@@ -95,7 +95,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
         raise BadRequest("changing auth_type on a role is not allowed")
     role = before or Role(auth_type=auth_type, role_id=random_uuid(), tag_key=random_bytes(32))
     changes: dict[str, Any] = {name: request.fields[name] for name in _COPIED_FIELDS if request.has(name)}
-    changes["bounds"] = role.bounds | {
+    changes["constraints"] = role.constraints | {
         name: tuple(request.fields[name]) for name in INSTANCE_CONSTRAINTS if request.has(name)
     }
     if request.has("bound_iam_principal_arn"):
@@ -112,7 +112,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
 def validate_role(role: Role) -> None:
     """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
     infers_entity, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
-    configured_bounds = [name for name, values in role.bounds.items() if values]
+    constraint_names = [name for name, values in role.constraints.items() if values]
     allows_migration, is_single_login = role.allow_instance_migration, role.disallow_reauthentication
     for is_invalid, message in (
         (
@@ -124,11 +124,11 @@ def validate_role(role: Role) -> None:
             "inferred_entity_type and a valid inferred_aws_region must be set together",
         ),
         (
-            configured_bounds and not (is_ec2 or infers_entity),
-            f"specified {configured_bounds[:1]} but not allowing ec2 auth_type or inferring {EC2_INSTANCE_TYPE}",
+            constraint_names and not (is_ec2 or infers_entity),
+            f"specified {constraint_names[:1]} but not allowing ec2 auth_type or inferring {EC2_INSTANCE_TYPE}",
         ),
         (role.principals and is_ec2, "specified bound_iam_principal_arn but not allowing iam auth_type"),
-        (not configured_bounds and not role.principals, "at least one bound parameter should be specified on the role"),
+        (not constraint_names and not role.principals, "at least one bound parameter should be specified on the role"),
         (len(role.principals) > PRINCIPALS_MAX, f"bound_iam_principal_arn can have at most {PRINCIPALS_MAX} ARNs"),
         (
             not is_ec2 and (allows_migration or is_single_login or role.role_tag),

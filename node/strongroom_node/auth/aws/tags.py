@@ -131,7 +131,7 @@ PATHS = (
         fields={
             "role": Name("Name of the role."),
             "policies": StringList(
-                "Subset of the role's policies to grant. Default: all of them.", of="/sys/policies/acl"
+                "Subset of the role's policies to grant. Default: all of them.", values_from="/sys/policies/acl"
             ),
             "max_ttl": Duration("Maximum TTL of tokens issued with the tag."),
             "instance_id": Text("ID of the only instance that may use the tag."),

@@ -25,11 +25,11 @@ _GUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 
 
 class ResourceID(NamedTuple):
-    """The parts of a Resource Manager ID. For a child resource, `kind` and `name` have a segment for each level."""
+    """The parts of a Resource Manager ID. A child resource's type and name have a segment for each level."""
 
     subscription_id: str
-    group: str
-    kind: str
+    resource_group: str
+    resource_type: str
     name: str
 
 
@@ -50,16 +50,15 @@ class ClaimedResource(NamedTuple):
             if (name := getattr(self, field)) and not _NAME.fullmatch(name):
                 raise BadRequest(f"invalid {field}: not a valid Azure resource name")
 
-    def build_id(self, kind: str, name: str) -> str:
+    def build_id(self, resource_type: str, name: str) -> str:
         """Return the ID of a resource in the claimed resource group."""
-        return (
-            f"/subscriptions/{self.subscription_id}/resourceGroups/{self.resource_group_name}/providers/{kind}/{name}"
-        )
+        group_id = f"/subscriptions/{self.subscription_id}/resourceGroups/{self.resource_group_name}"
+        return f"{group_id}/providers/{resource_type}/{name}"
 
     def contains(self, resource: ResourceID) -> bool:
         """Return whether a resource is in the claimed subscription and resource group."""
         return is_same_name(resource.subscription_id, self.subscription_id) and is_same_name(
-            resource.group, self.resource_group_name
+            resource.resource_group, self.resource_group_name
         )
 
 
@@ -99,7 +98,7 @@ def select_confirmed_fields(claimed_resource: ClaimedResource, claims: IdentityC
     for text in (claims.xms_az_rid, claims.xms_mirid):
         resource = parse_resource_id(text)
         if resource is not None and claimed_resource.contains(resource):
-            is_vm = is_same_name(resource.kind, VIRTUAL_MACHINES)
+            is_vm = is_same_name(resource.resource_type, VIRTUAL_MACHINES)
             confirmed_fields = ClaimedResource(
                 claimed_resource.subscription_id,
                 claimed_resource.resource_group_name,
@@ -118,7 +117,10 @@ def select_confirmed_fields(claimed_resource: ClaimedResource, claims: IdentityC
 
 def _is_in_scale_set(resource: ResourceID, name: str) -> bool:
     """Return whether a resource is a uniform scale set, or a machine of a flexible one, named `NAME_INSTANCE`."""
-    if is_same_name(resource.kind, VIRTUAL_MACHINES):
+    if is_same_name(resource.resource_type, VIRTUAL_MACHINES):
         return is_same_name(resource.name.rpartition("_")[0], name)
-    is_uniform = any(is_same_name(resource.kind, kind) for kind in (SCALE_SETS, f"{SCALE_SETS}/virtualMachines"))
+    is_uniform = any(
+        is_same_name(resource.resource_type, resource_type)
+        for resource_type in (SCALE_SETS, f"{SCALE_SETS}/virtualMachines")
+    )
     return is_uniform and is_same_name(resource.name.partition("/")[0], name)

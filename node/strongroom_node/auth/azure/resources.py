@@ -128,15 +128,15 @@ async def _fetch_claimed_resource(
         raise BadRequest("resource_id must be /subscriptions/ID/resourceGroups/GROUP/providers/NAMESPACE/TYPE/NAME")
     if not claimed_resource.contains(resource):
         raise BadRequest("provided resource_id does not match subscription_id and resource_group_name")
-    if resource.kind.lower() not in engine.api_versions:
-        engine.api_versions |= await _fetch_api_versions(client, resource.subscription_id, resource.kind)
-    api_version = engine.api_versions.get(resource.kind.lower(), DEFAULT_API_VERSION)
+    if resource.resource_type.lower() not in engine.api_versions:
+        engine.api_versions |= await _fetch_api_versions(client, resource.subscription_id, resource.resource_type)
+    api_version = engine.api_versions.get(resource.resource_type.lower(), DEFAULT_API_VERSION)
     return await _fetch(client, claimed_resource.resource_id, api_version, _Resource)
 
 
-async def _fetch_api_versions(client: AzureClient, subscription_id: str, kind: str) -> dict[str, str]:
+async def _fetch_api_versions(client: AzureClient, subscription_id: str, type_name: str) -> dict[str, str]:
     """Return the latest API version of each type of a provider, preferring those that are not previews."""
-    namespace = kind.partition("/")[0]
+    namespace = type_name.partition("/")[0]
     path = f"/subscriptions/{subscription_id}/providers/{namespace}"
     try:
         provider = await client.call_arm("GET", path, PROVIDERS_API_VERSION, operation="read a resource provider")
@@ -181,15 +181,17 @@ async def _find_user_identity(client: AzureClient, group: ClaimedResource, clien
     )
 
 
-async def _fetch(client: AzureClient, resource_id: str, api_version: str, kind: type[T]) -> T:
+async def _fetch(client: AzureClient, resource_id: str, api_version: str, response_type: type[T]) -> T:
     try:
-        return _convert(await client.call_arm("GET", resource_id, api_version, operation="read a resource"), kind)
+        return _convert(
+            await client.call_arm("GET", resource_id, api_version, operation="read a resource"), response_type
+        )
     except CloudError as error:
         raise BadRequest(f"unable to retrieve the resource's metadata: {error}") from None
 
 
-def _convert(document: Any, kind: type[T]) -> T:
+def _convert(document: Any, response_type: type[T]) -> T:
     try:
-        return msgspec.convert(document, kind)
+        return msgspec.convert(document, response_type)
     except msgspec.ValidationError as error:
         raise UpstreamFailed(f"failed to parse the resource metadata from Azure: {error}") from None

@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.jwt.claims import ExpectedClaims, build_validation_error, check_registered_claims
 from strongroom_node.sdk.jwt.jws import SignedToken, parse_jwks
 from strongroom_node.sdk.jwt.key_sets import KeySet, verify_with_key_sets
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 
 class IdentityClaims(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,10 +56,10 @@ class TenantVerifier:
             document = await self._rest.call("GET", url, operation="discover the tenant")
             issuer, keys_url = require_text(document, "issuer"), require_text(document, "jwks_uri")
             if not keys_url.startswith("https://"):
-                raise WebFailed("the tenant's jwks_uri is not an HTTPS URL")
+                raise WebRequestFailed("the tenant's jwks_uri is not an HTTPS URL")
             keys = parse_jwks(await self._rest.call("GET", keys_url, operation="read the signing keys"))
         except (RequestError, ValueError) as error:
-            raise WebFailed(str(error)) from None
+            raise WebRequestFailed(str(error)) from None
         self._issuer = issuer
         return keys
 

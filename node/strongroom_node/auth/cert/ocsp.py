@@ -17,7 +17,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from strongroom_node.auth.cert.records import Role
 from strongroom_node.sdk.crypto.certificates import UNREADABLE
-from strongroom_node.sdk.web import WebFailed, send_request
+from strongroom_node.sdk.web import WebRequestFailed, send_request
 
 SERVERS_MAX: Final = 4
 SERVER_TIMEOUT_SECONDS: Final = 5.0
@@ -109,7 +109,7 @@ async def _query_responder(url: str, query: OCSPQuery, now: float, *, retries: i
         async with asyncio.timeout(SERVER_TIMEOUT_SECONDS):
             for attempt in range(1 + retries):
                 await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
-                with suppress(WebFailed):
+                with suppress(WebRequestFailed):
                     response = await send_request("POST", url, headers=headers, body=request.public_bytes(Encoding.DER))
                     if response.status < 500:
                         return (

@@ -15,7 +15,7 @@ from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
-from strongroom_node.sdk.web import WebFailed, send_request
+from strongroom_node.sdk.web import WebRequestFailed, send_request
 
 CRL_BYTES_MAX: Final = 4 << 20
 """Maximum size of a CRL, about 100,000 entries. Its stored form must fit into one storage value of 1 MiB."""
@@ -111,7 +111,7 @@ def _require_newer(crl: StoredCRL, stored_crl: StoredCRL) -> None:
 async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
     try:
         response = await send_request("GET", url, bytes_max=CRL_BYTES_MAX)
-    except WebFailed as error:
+    except WebRequestFailed as error:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
     if response.status != 200:
         raise BadRequest(f"failed to fetch CRL: the server returned status {response.status}")

@@ -15,14 +15,14 @@ _CLIENT_USAGES: Final = frozenset({ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyU
 Chain = tuple[x509.Certificate, ...]
 
 # Private CAs often omit extensions that Web PKI CAs must include.
-_LEAF_RULES: Final = (
+_LEAF_POLICY: Final = (
     ExtensionPolicy.webpki_defaults_ee()
     .may_be_present(x509.SubjectAlternativeName, Criticality.AGNOSTIC, None)
     .may_be_present(x509.AuthorityKeyIdentifier, Criticality.AGNOSTIC, None)
     .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, None)  # checked by `allows_client_auth`
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)  # no policy is required, so any is valid
 )
-_CA_RULES: Final = (
+_CA_POLICY: Final = (
     ExtensionPolicy.webpki_defaults_ca()
     .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, None)
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)
@@ -65,8 +65,8 @@ class TrustAnchors:
             raise CertificateUntrusted
         if not allows_client_auth(leaf):
             raise CertificateUntrusted("certificate specifies an incompatible key usage")
-        rules = PolicyBuilder().extension_policies(ca_policy=_CA_RULES, ee_policy=_LEAF_RULES)
-        verifier = rules.store(self._store).time(now).max_chain_depth(DEPTH_MAX).build_client_verifier()
+        builder = PolicyBuilder().extension_policies(ca_policy=_CA_POLICY, ee_policy=_LEAF_POLICY)
+        verifier = builder.store(self._store).time(now).max_chain_depth(DEPTH_MAX).build_client_verifier()
         try:
             return tuple(verifier.verify(leaf, list(intermediates_by_subject.values())).chain)
         except VerificationError as error:

@@ -14,7 +14,7 @@ from strongroom_node.sdk.jwt.jws import KEYS_MAX, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.names.validation import is_name
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 
 class GCPAuthEngine(GCPMount):
@@ -69,7 +69,7 @@ class GCPAuthEngine(GCPMount):
         try:
             certificates = await self.gcp.rest.call("GET", url, operation="read Google's signing keys")
         except (SystemUnreachable, UpstreamFailed) as error:
-            raise WebFailed(str(error)) from error
+            raise WebRequestFailed(str(error)) from error
         keys = (_load_certificate_key(key_id, pem) for key_id, pem in list(certificates.items())[:KEYS_MAX])
         return tuple(key for key in keys if key is not None)
 

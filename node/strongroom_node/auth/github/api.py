@@ -90,7 +90,7 @@ async def _fetch_page(base_url: str, path: str, token: str, response_type: type[
         headers["Authorization"] = f"Bearer {token}"
     try:
         response = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
-    except web.WebFailed as error:
+    except web.WebRequestFailed as error:
         raise UpstreamFailed(f"GitHub is unreachable: {error}") from error
     _check_status(response)
     try:

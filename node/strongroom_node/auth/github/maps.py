@@ -20,7 +20,7 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
         f"map/{name}/{{key}}",
         fields={
             "key": Name(f'{key} "{DEFAULT_KEY}" applies to every member.'),
-            "value": Text("Comma-separated list of policies.", of="/sys/policies/acl", label="Policies"),
+            "value": Text("Comma-separated list of policies.", values_from="/sys/policies/acl", label="Policies"),
         },
         read=read,
         build_record=lambda _before, request: str(request.get("value", "")),

@@ -16,7 +16,7 @@ from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebFailed
+from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed
 from strongroom_storage.crypto.entropy import random_bytes
 
 KEY_SOURCE_FIELDS: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
@@ -138,7 +138,7 @@ async def _check_key_set(config: Config) -> None:
         await ProviderClient(config).fetch_keys()
     except ValueError as error:
         raise BadRequest("could not parse CA PEM value successfully") from error
-    except WebFailed as error:
+    except WebRequestFailed as error:
         _log.warning("configuration rejected: cannot fetch the provider's keys", kind=kind, reason=str(error))
         explanation = _INTERNAL_JWKS_HINT if str(error) == INTERNAL_ADDRESS_MESSAGE else ""
         raise BadRequest(f"error checking {kind} URL{explanation}") from error
@@ -153,7 +153,7 @@ _INTERNAL_JWKS_HINT: Final = (
 
 _FIELDS: Final[dict[str, Field]] = {
     "bound_issuer": Text("The iss claim that tokens must have."),
-    "default_role": Text("Role to use if a login specifies none.", common=True, of="role"),
+    "default_role": Text("Role to use if a login specifies none.", common=True, values_from="role"),
     "jwks_ca_pem": Text("CA certificates for jwks_url, in PEM. Default: the system's.", syntax="file"),
     "jwks_pairs": _JWKSPairs("List of JWKS endpoints, each with jwks_url and jwks_ca_pem.", max_items=JWKS_PAIRS_MAX),
     "jwks_url": Text("URL of the JWKS with the signing keys."),

@@ -18,7 +18,7 @@ from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.login import require_unchanged
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 EXCHANGES_MAX: Final = 16
 """Maximum number of concurrent code exchanges, so that forged codes cannot make this node flood the provider."""
@@ -61,7 +61,7 @@ class TokenIssuer:
                 return await self._entra.extend_claims(claims, role, access_token, is_callers_token=is_callers_token)
             if self._google is not None:
                 return await self._google.extend_claims(claims, role)
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise BadRequest(f"failed to fetch groups or user info: {error}") from error
         return claims
 

@@ -15,7 +15,7 @@ from strongroom_node.auth.jwt.claims import find_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 GRAPH_URLS: Final = {
     "graph.microsoft.com": "https://graph.microsoft.com",
@@ -53,7 +53,7 @@ class EntraDirectory:
         self._tls = tls
 
     async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
-        """Return the claims with the user's groups from Graph, if they are needed. Raises WebFailed."""
+        """Return the claims with the user's groups from Graph, if they are needed. Raises WebRequestFailed."""
         if not role.groups_claim:
             return claims
         if self._settings.fetch_groups:
@@ -63,7 +63,7 @@ class EntraDirectory:
         ):
             return claims
         if not access_token:
-            raise WebFailed(
+            raise WebRequestFailed(
                 "Microsoft Graph needs an access token: use the code flow or distributed_claim_access_token"
             )
         headers = {"Authorization": f"Bearer {access_token}", "Content-Type": "application/json"}
@@ -83,7 +83,7 @@ def _build_user_url(claims: Claims, *, is_callers_token: bool) -> str:
         return f"{graph_url}/v1.0/me/getMemberObjects"
     object_id = claims.get("oid")
     if not isinstance(object_id, str) or not object_id:
-        raise WebFailed('the token has no "oid" claim to identify the user in Microsoft Graph')
+        raise WebRequestFailed('the token has no "oid" claim to identify the user in Microsoft Graph')
     return f"{graph_url}/v1.0/users/{quote(object_id, safe='')}/getMemberObjects"
 
 
@@ -97,4 +97,4 @@ def _read_overage_url(claims: Claims, groups_claim: str) -> str:
         parts = urlsplit(endpoint)
         return f"{GRAPH_URLS[parts.netloc]}/v1.0{parts.path.removeprefix('/v1.0')}"
     except (KeyError, ValueError):
-        raise WebFailed("the overage claim does not point to Microsoft Graph") from None
+        raise WebRequestFailed("the overage claim does not point to Microsoft Graph") from None

@@ -18,7 +18,7 @@ from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audience
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 LOGIN_FAILED_PREFIX: Final = "Vault login failed."
 VERIFICATION_FAILED_PREFIX: Final = "Token verification failed."
@@ -79,7 +79,7 @@ async def redeem_code(
             tokens = await issuer.provider.exchange_code(
                 metadata, code, pending_login.redirect_uri, derive_pkce_verifier(issuer, pending_login)
             )
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise BadRequest(f"{LOGIN_FAILED_PREFIX} Error exchanging oidc code: {error}") from error
         id_claims, access_token = await read_claims(engine, issuer, pending_login, role, tokens)
     return await build_login(engine, issuer, pending_login, role, id_claims, access_token)
@@ -116,7 +116,7 @@ async def read_claims(
         return id_claims, access_token
     try:
         userinfo = await issuer.provider.fetch_userinfo(metadata, access_token)
-    except WebFailed as error:
+    except WebRequestFailed as error:
         _log.warning(
             "oidc userinfo request failed; using only the ID token's claims", mount=engine.mount.path, reason=str(error)
         )

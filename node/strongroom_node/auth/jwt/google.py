@@ -21,7 +21,7 @@ from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.system import SystemView
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 DIRECTORY_URL: Final = "https://admin.googleapis.com/admin/directory/v1"
 _SCOPES: Final = tuple(f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user"))
@@ -120,7 +120,7 @@ class GoogleDirectory:
         self._access_token: ProviderCache[str] = ProviderCache(self._fetch_access_token, system.now)
 
     async def extend_claims(self, claims: Claims, role: Role) -> Claims:
-        """Return the claims with the user's custom schemas and groups, as configured. Raises WebFailed."""
+        """Return the claims with the user's custom schemas and groups, as configured. Raises WebRequestFailed."""
         settings, user = self._settings, read_user_claim(claims, role)
         try:
             async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
@@ -131,11 +131,13 @@ class GoogleDirectory:
                 if settings.fetch_groups and role.groups_claim:
                     claims = with_claim(claims, role.groups_claim, await self._list_groups(user))
         except TimeoutError:
-            raise WebFailed(f"the Google directory lookup timed out after {LOOKUP_TIMEOUT_SECONDS:.0f}s") from None
+            raise WebRequestFailed(
+                f"the Google directory lookup timed out after {LOOKUP_TIMEOUT_SECONDS:.0f}s"
+            ) from None
         return claims
 
     async def _list_groups(self, user: str) -> list[str]:
-        """Search breadth first, so that each group is reached at its lowest depth and cycles end."""
+        """Search breadth first, so that each group is visited once, at its lowest depth, even in a cycle."""
         groups: dict[str, None] = {}
         queries = deque([(user, 0, "")])
         for _ in range(GROUP_REQUESTS_MAX):
@@ -150,7 +152,9 @@ class GoogleDirectory:
                 groups[group.email] = None
             if not queries:
                 return list(groups)
-        raise WebFailed(f"the group lookup exceeded {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth")
+        raise WebRequestFailed(
+            f"the group lookup exceeded {GROUP_REQUESTS_MAX} requests: lower groups_recurse_max_depth"
+        )
 
     async def _get(self, path: str, response_type: type[T], **query: str) -> T:
         url = f"{DIRECTORY_URL}/{path}?{urlencode({name: value for name, value in query.items() if value})}"
@@ -163,7 +167,7 @@ class GoogleDirectory:
         try:
             url, assertion = await self._system.run_blocking(sign_assertion, self._settings, self._system.now())
         except ValueError as error:
-            raise WebFailed(str(error)) from error
+            raise WebRequestFailed(str(error)) from error
         form = urlencode({"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion})
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
         return (await request_json("POST", url, _Token, headers=headers, body=form.encode())).access_token

@@ -18,7 +18,7 @@ from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 POLL_INTERVAL_SECONDS: Final = 5
 """The default of RFC 8628, section 3.2."""
@@ -51,7 +51,7 @@ async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, rol
     try:
         async with issuer.exchange_semaphore:
             device = await issuer.provider.authorize_device(metadata, role.scope)
-    except WebFailed as error:
+    except WebRequestFailed as error:
         raise UpstreamFailed(f"error authorizing device: {error}") from error
     pending_login = state.attach_device_code(issuer.config.state_key, pending_login, device.device_code)
     polling = describe_polling(issuer, pending_login, role.poll_interval or max(device.interval, 0))
@@ -129,7 +129,7 @@ async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: 
     async with issuer.exchange_semaphore:
         try:
             tokens = await issuer.provider.poll_device(metadata, device_code)
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise UpstreamFailed(f"error polling for device authorization: {error}") from error
         if error_code := str(tokens.get("error") or ""):
             if error_code in {PENDING, SLOW_DOWN}:

@@ -12,7 +12,7 @@ from joserfc.jwk import Key
 from strongroom_node.auth.jwt.record import Config
 from strongroom_node.sdk.jwt.jws import parse_jwks
 from strongroom_node.sdk.jwt.provider import request_json
-from strongroom_node.sdk.web import WebFailed, create_tls_context, send_request
+from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
 
 WELL_KNOWN: Final = "/.well-known/openid-configuration"
 
@@ -57,7 +57,7 @@ class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProviderClient:
-    """A client for the provider of one configuration. Every method may raise WebFailed.
+    """A client for the provider of one configuration. Every method may raise WebRequestFailed.
 
     URLs from the discovery document pass the SSRF check of `sdk.web`: they must have the document's origin, or be
     public `https` URLs.
@@ -77,13 +77,13 @@ class ProviderClient:
         try:
             metadata = msgspec.convert(document, DiscoveryDocument)
         except msgspec.ValidationError:
-            raise WebFailed("the response is not a discovery document") from None
+            raise WebRequestFailed("the response is not a discovery document") from None
         if metadata.issuer.rstrip("/") != self._config.oidc_discovery_url.rstrip("/"):
-            raise WebFailed("the issuer in the discovery document does not match the configuration")
+            raise WebRequestFailed("the issuer in the discovery document does not match the configuration")
         if self._config.oidc_client_id and not (
             metadata.token_endpoint and metadata.authorization_endpoint.startswith(("https://", "http://"))
         ):
-            raise WebFailed("the discovery document has no authorization endpoint")
+            raise WebRequestFailed("the discovery document has no authorization endpoint")
         return metadata
 
     async def fetch_keys(self) -> tuple[Key, ...]:
@@ -92,7 +92,7 @@ class ProviderClient:
         try:
             return parse_jwks(await self._fetch_json("GET", url))
         except ValueError:
-            raise WebFailed("the response is not a JWKS") from None
+            raise WebRequestFailed("the response is not a JWKS") from None
 
     async def exchange_code(
         self, metadata: DiscoveryDocument, code: str, redirect_uri: str, verifier: str
@@ -114,11 +114,11 @@ class ProviderClient:
         try:
             device = msgspec.convert(document, DeviceAuthorization, strict=False)
         except msgspec.ValidationError:
-            raise WebFailed("invalid device authorization response") from None
+            raise WebRequestFailed("invalid device authorization response") from None
         # Clients print the URL and the user code to a terminal, and open the URL.
         is_safe = device.url.startswith(("https://", "http://")) and (device.url + device.user_code).isprintable()
         if not is_safe or len(device.device_code.encode()) > DEVICE_CODE_BYTES_MAX:
-            raise WebFailed("the device authorization response has an invalid verification URI or code")
+            raise WebRequestFailed("the device authorization response has an invalid verification URI or code")
         return device
 
     async def poll_device(self, metadata: DiscoveryDocument, device_code: str) -> dict[str, Any]:
@@ -131,7 +131,7 @@ class ProviderClient:
         # Providers differ in the status that they send with an error: Google's for a pending login is 428.
         document = response.json() if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
         if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
-            raise WebFailed(f"the provider returned status {response.status}")
+            raise WebRequestFailed(f"the provider returned status {response.status}")
         return document
 
     async def fetch_userinfo(self, metadata: DiscoveryDocument, access_token: str) -> dict[str, Any]:

@@ -90,7 +90,7 @@ def validate_token(token: str, role: Role, config: Config, now: float) -> Servic
     if role.audience and role.audience not in audiences:
         raise PermissionDenied("invalid audience (aud) claim: audience claim does not match any expected audience")
     account = _extract_account(claims, audiences)
-    if not matches_any(account.name, role.names):
+    if not matches_any(account.name, role.account_names):
         raise PermissionDenied("service account name not authorized")
     if not role.namespace_selector and not matches_any(account.namespace, role.namespaces):
         raise PermissionDenied("namespace not authorized")

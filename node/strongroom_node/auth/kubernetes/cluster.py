@@ -17,7 +17,7 @@ _CALLER_TOKEN_SOURCE: Final = "the login JWT"
 _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 
-def connect(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
+def build_client(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
     """Return an API client. It uses the caller's token if neither the configuration nor the pod provides one.
 
     Only a mount of the root namespace gets the pod's credentials: a tenant could have its token sent to any host.
@@ -29,27 +29,31 @@ def connect(config: Config, caller_token: str, namespace: Namespace) -> Kubernet
     return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER_TOKEN_SOURCE)
 
 
-async def _call(cluster: KubernetesClient, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
+async def _call(client: KubernetesClient, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
     """Return the body of a successful response. `permission` is the RBAC verb and resource that the call needs.
 
     Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
     """
-    response = await _send(cluster, method, path, body)
-    is_caller = cluster.bearer_source == _CALLER_TOKEN_SOURCE
+    response = await _send(client, method, path, body)
+    uses_caller_token = client.bearer_source == _CALLER_TOKEN_SOURCE
     if response.status == 401:
-        raise PermissionDenied if is_caller else UpstreamFailed(f"the Kubernetes API rejected {cluster.bearer_source}")
+        raise (
+            PermissionDenied
+            if uses_caller_token
+            else UpstreamFailed(f"the Kubernetes API rejected {client.bearer_source}")
+        )
     if response.status == 403:
-        message = f"the Kubernetes API denied {permission} to {cluster.bearer_source}"
-        raise PermissionDenied(message) if is_caller else UpstreamFailed(message)
+        message = f"the Kubernetes API denied {permission} to {client.bearer_source}"
+        raise PermissionDenied(message) if uses_caller_token else UpstreamFailed(message)
     if response.status not in {200, 201}:
         raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")
     return response.body
 
 
-async def _send(cluster: KubernetesClient, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
+async def _send(client: KubernetesClient, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
     try:
-        return await cluster.send(method, path, body)
-    except web.WebFailed as error:
+        return await client.send(method, path, body)
+    except web.WebRequestFailed as error:
         raise UpstreamFailed(f"the Kubernetes API is unreachable: {error}") from error
 
 
@@ -68,7 +72,7 @@ class _Review(msgspec.Struct):
     status: _Status
 
 
-async def review_token(cluster: KubernetesClient, token: str, account: ServiceAccount, audience: str) -> None:
+async def review_token(client: KubernetesClient, token: str, account: ServiceAccount, audience: str) -> None:
     """Verify with a TokenReview that the token is valid and belongs to the account. Raise PermissionDenied if not.
 
     The returned audiences are checked too: an API server without audience support returns none, and would accept tokens
@@ -81,7 +85,7 @@ async def review_token(cluster: KubernetesClient, token: str, account: ServiceAc
         "spec": {"token": token, "audiences": audiences},
     }
     path, permission = "/apis/authentication.k8s.io/v1/tokenreviews", "`create` on tokenreviews"
-    body = await _call(cluster, "POST", path, permission, msgspec.json.encode(review_request))
+    body = await _call(client, "POST", path, permission, msgspec.json.encode(review_request))
     status = _decode_response(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:
@@ -100,28 +104,28 @@ class _Resource(msgspec.Struct):
     metadata: _Metadata
 
 
-async def fetch_namespace_labels(cluster: KubernetesClient, namespace: str) -> dict[str, str]:
+async def fetch_namespace_labels(client: KubernetesClient, namespace: str) -> dict[str, str]:
     """Return the labels of a namespace. The caller must have validated its name."""
-    body = await _call(cluster, "GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
+    body = await _call(client, "GET", f"/api/v1/namespaces/{namespace}", "`get` on namespaces")
     return _decode_response(body, _Resource).metadata.labels
 
 
-async def fetch_alias_metadata(cluster: KubernetesClient, account: ServiceAccount) -> dict[str, str]:
+async def fetch_alias_metadata(client: KubernetesClient, account: ServiceAccount) -> dict[str, str]:
     """Return the account's annotations that are meant for its alias, without their prefix."""
     path = f"/api/v1/namespaces/{account.namespace}/serviceaccounts/{account.name}"
-    metadata = _decode_response(await _call(cluster, "GET", path, "`get` on serviceaccounts"), _Resource).metadata
+    metadata = _decode_response(await _call(client, "GET", path, "`get` on serviceaccounts"), _Resource).metadata
     if metadata.uid != account.uid:  # recreated under the same name, while the API still accepts the old token
         raise PermissionDenied
     annotations = metadata.annotations.items()
     return {key.removeprefix(_ALIAS_PREFIX): value for key, value in annotations if key.startswith(_ALIAS_PREFIX)}
 
 
-async def service_account_exists(cluster: KubernetesClient, namespace: str, name: str, uid: str) -> bool | None:
+async def service_account_exists(client: KubernetesClient, namespace: str, name: str, uid: str) -> bool | None:
     """Return whether the account exists with this UID, or None if the API denies access to service accounts.
 
     The caller must have validated the names.
     """
-    response = await _send(cluster, "GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
+    response = await _send(client, "GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}")
     if response.status in {401, 403}:
         return None
     if response.status == 404:

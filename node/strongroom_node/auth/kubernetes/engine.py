@@ -33,7 +33,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A role: the service accounts that may log in, and their token parameters. Names and namespaces may use `*`."""
 
-    names: tuple[str, ...] = ()
+    account_names: tuple[str, ...] = msgspec.field(name="names", default=())
     namespaces: tuple[str, ...] = ()
     namespace_selector: str = ""
     audience: str = ""

@@ -8,7 +8,7 @@ import structlog
 
 from strongroom_node.auth.kubernetes.account import ServiceAccount, revalidate_token, validate_token
 from strongroom_node.auth.kubernetes.cluster import (
-    connect,
+    build_client,
     fetch_alias_metadata,
     fetch_namespace_labels,
     review_token,
@@ -43,11 +43,11 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     if config is None:
         raise BadRequest("could not load backend configuration: the auth method is not configured")
     account = validate_token(token, role, config, engine.system.now())
-    cluster = connect(config, token, engine.system.namespace)
-    await review_token(cluster, token, account, role.audience)
-    if not await _is_namespace_allowed(cluster, account, role):
+    client = build_client(config, token, engine.system.namespace)
+    await review_token(client, token, account, role.audience)
+    if not await _is_namespace_allowed(client, account, role):
         raise PermissionDenied("namespace not authorized")
-    annotations = await fetch_alias_metadata(cluster, account) if config.use_annotations else {}
+    annotations = await fetch_alias_metadata(client, account) if config.use_annotations else {}
     require_unchanged((role, config), (engine.get_role(name), engine.get_config()))
     return Response(login=_build_login(name, role, account, token, annotations))
 
@@ -64,11 +64,11 @@ def _require_field(request: Request, name: str) -> str:
     return value
 
 
-async def _is_namespace_allowed(cluster: KubernetesClient, account: ServiceAccount, role: Role) -> bool:
+async def _is_namespace_allowed(client: KubernetesClient, account: ServiceAccount, role: Role) -> bool:
     """Return whether the role allows the account's namespace, by name or by label selector."""
     if matches_any(account.namespace, role.namespaces):
         return True
-    return parse_selector(role.namespace_selector).matches(await fetch_namespace_labels(cluster, account.namespace))
+    return parse_selector(role.namespace_selector).matches(await fetch_namespace_labels(client, account.namespace))
 
 
 def _build_login(role_name: str, role: Role, account: ServiceAccount, token: str, annotations: dict[str, str]) -> Login:
@@ -107,7 +107,11 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     try:
         async with asyncio.timeout(RENEWAL_CHECK_TIMEOUT_SECONDS):
             await _verify_account(
-                connect(config, token, engine.system.namespace), request.auth.meta, role, token, engine.system.now()
+                build_client(config, token, engine.system.namespace),
+                request.auth.meta,
+                role,
+                token,
+                engine.system.now(),
             )
     except (UpstreamFailed, TimeoutError) as error:
         reason = error.messages[0] if isinstance(error, UpstreamFailed) else "the Kubernetes API timed out"
@@ -116,15 +120,15 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
 
 
 async def _verify_account(
-    cluster: KubernetesClient, meta: Mapping[str, str], role: Role, token: str, now: float
+    client: KubernetesClient, meta: Mapping[str, str], role: Role, token: str, now: float
 ) -> None:
     """Raise PermissionDenied if the cluster shows that the login's service account was deleted."""
     namespace, name, uid = (meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
-    exists = await service_account_exists(cluster, namespace, name, uid)
+    exists = await service_account_exists(client, namespace, name, uid)
     if exists is False:
         raise PermissionDenied("the service account no longer exists")
     if exists is None and token and (account := revalidate_token(token, now)) is not None:
-        await review_token(cluster, token, account, role.audience)
+        await review_token(client, token, account, role.audience)
 
 
 PATHS = (

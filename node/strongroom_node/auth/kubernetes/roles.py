@@ -12,7 +12,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
 _ATTRIBUTES_BY_FIELD: Final = {
-    "bound_service_account_names": "names",
+    "bound_service_account_names": "account_names",
     "bound_service_account_namespaces": "namespaces",
     "bound_service_account_namespace_selector": "namespace_selector",
     "audience": "audience",
@@ -47,14 +47,14 @@ def update_role(before: Role | None, request: Request) -> Role:
 
 
 def _validate_role(role: Role) -> Role:
-    if not role.names:
+    if not role.account_names:
         raise BadRequest('"bound_service_account_names" can not be empty')
     if not role.namespaces and not role.namespace_selector:
         raise BadRequest(
             '"bound_service_account_namespaces" can not be empty if '
             '"bound_service_account_namespace_selector" is not set'
         )
-    if any("*" in bound and len(bound) > 1 for bound in (role.names, role.namespaces)):
+    if any("*" in bound and len(bound) > 1 for bound in (role.account_names, role.namespaces)):
         raise BadRequest('can not mix "*" with values')
     if role.alias_source not in {ALIAS_SOURCE_UID, ALIAS_SOURCE_NAME}:
         raise BadRequest(f"invalid alias_name_source, must be one of: {ALIAS_SOURCE_UID}, {ALIAS_SOURCE_NAME}")

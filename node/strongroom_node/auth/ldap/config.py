@@ -16,7 +16,7 @@ from strongroom_node.sdk.response import Response, build_empty_response
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
 _METHOD_FIELDS: Final[dict[str, Field]] = {
-    "password_policy": Text("Password policy for `config/rotate-root`.", of="/sys/policies/password"),
+    "password_policy": Text("Password policy for `config/rotate-root`.", values_from="/sys/policies/password"),
     "rotation_url": Text("Server on which `config/rotate-root` changes the password; `url` by default."),
     "schema": Text(
         "How `config/rotate-root` changes the password: openldap, or ad for Active Directory.",

@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
 from strongroom_node.sdk.ldap.filters import FilterInvalid
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names.validation import fold_case, is_plain
+from strongroom_node.sdk.names.validation import fold_case, is_normalized_username
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
@@ -94,7 +94,7 @@ def _collect_policies(mappings: dict[str, PolicyMapping]) -> list[str]:
 def resolve_login_alias(request: Request) -> str:
     """Return the username, by which user lockout counts failures. Return "" if it is invalid or too long."""
     username = str(request.fields.get("username", ""))
-    return username.lower() if is_plain(username) else ""
+    return username.lower() if is_normalized_username(username) else ""
 
 
 async def _authenticate(engine: LDAPEngine, username: str, password: str) -> DirectoryUser:

@@ -13,7 +13,7 @@ from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
 from strongroom_node.sdk.ldap.settings import ALIASES, NO_GROUPS_FILTER, USER_FILTER, Settings
 from strongroom_node.sdk.names.validation import (
-    is_plain,
+    is_normalized_username,
     list_equivalent_spellings,
     list_legacy_spellings,
     lower_case,
@@ -54,7 +54,7 @@ class DirectoryUser:
 
 def is_valid_username(username: str, settings: Settings) -> bool:
     """Return whether a username is safe to look up in the directory."""
-    return is_plain(username) and (not settings.upndomain or _INVALID_UPN_CHARACTERS.isdisjoint(username))
+    return is_normalized_username(username) and (not settings.upndomain or _INVALID_UPN_CHARACTERS.isdisjoint(username))
 
 
 async def authenticate(connection: Connection, config: Config, username: str, password: str) -> DirectoryUser | None:

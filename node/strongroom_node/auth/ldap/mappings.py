@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any, Final
 
 from strongroom_node.auth.ldap.engine import GROUPS, USERS, LDAPEngine, PolicyMapping
-from strongroom_node.sdk.fields import Field, StringList, WrittenName
+from strongroom_node.sdk.fields import CasePreservingName, Field, StringList
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -42,7 +42,7 @@ def _declare_mapping_paths(
 
     list_path, item_path = records.paths(
         f"{url}/{{name+}}",
-        fields={"name": WrittenName(f"Name of the {description} in the directory."), **fields},
+        fields={"name": CasePreservingName(f"Name of the {description} in the directory."), **fields},
         read=read,
         build_record=_update_mapping,
         help=f"Manage the policies of a {description}.",
@@ -54,7 +54,9 @@ def _declare_mapping_paths(
     return list_path, replace(item_path, **normalizing_handlers)
 
 
-_POLICIES: Final[dict[str, Field]] = {"policies": StringList("Policies granted at login.", of="/sys/policies/acl")}
+_POLICIES: Final[dict[str, Field]] = {
+    "policies": StringList("Policies granted at login.", values_from="/sys/policies/acl")
+}
 
 PATHS = (
     *_declare_mapping_paths(

@@ -10,7 +10,14 @@ from urllib.parse import quote
 import msgspec
 
 from strongroom_node.auth.okta.engine import Config
-from strongroom_node.sdk.api import CredentialsInvalid, Unavailable, UpstreamFailed, WebClient, WebFailed, WebResponse
+from strongroom_node.sdk.api import (
+    CredentialsInvalid,
+    Unavailable,
+    UpstreamFailed,
+    WebClient,
+    WebRequestFailed,
+    WebResponse,
+)
 
 T = TypeVar("T")
 
@@ -122,7 +129,7 @@ class OktaAPI:
             response = await self._client.send_request(
                 method, url, headers=headers, body=content, bytes_max=RESPONSE_BYTES_MAX
             )
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise Unavailable(f"Okta is unreachable: {error}") from None
         if response.status == 429:
             raise Unavailable("Okta's rate limit is exceeded; retry later")

@@ -31,7 +31,7 @@ from strongroom_node.sdk.api import (
     Where,
 )
 from strongroom_node.sdk.login import require_same_policies, require_unchanged
-from strongroom_node.sdk.names.validation import encode_key_segment, is_plain, lower_case
+from strongroom_node.sdk.names.validation import encode_key_segment, is_normalized_username, lower_case
 from strongroom_node.sdk.token_fields import sanitize_policies
 
 LOGINS_IN_FLIGHT_MAX: Final = 128
@@ -51,7 +51,7 @@ async def _log_in(engine: OktaEngine, request: Request) -> Response | None:
         raise BadRequest("missing password")
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    if not is_plain(username):
+    if not is_normalized_username(username):
         raise CredentialsInvalid(AUTHENTICATION_FAILED_MESSAGE)
     api = OktaAPI(engine.client, config)
     with _limit_concurrent_logins(engine):

@@ -12,7 +12,7 @@ PATHS = (
         fields={
             "name": Text("Okta login of the user."),
             "groups": StringList("Groups of the user, in addition to those in Okta."),
-            "policies": StringList("Policies granted at login.", of="/sys/policies/acl"),
+            "policies": StringList("Policies granted at login.", values_from="/sys/policies/acl"),
         },
         describe=msgspec.structs.asdict,
         build_record=lambda _before, request: apply_request_fields(User(), request),
@@ -24,7 +24,7 @@ PATHS = (
         "groups/{name+}",
         fields={
             "name": Name("Name of the group."),
-            "policies": StringList("Policies granted to its members.", of="/sys/policies/acl"),
+            "policies": StringList("Policies granted to its members.", values_from="/sys/policies/acl"),
         },
         describe=lambda policies: {"policies": list(policies)},
         build_record=lambda _before, request: sanitize_policies(request.get("policies", [])),

@@ -15,7 +15,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "port": Int("Port of the server.", default=1812),
     "secret": Text("Secret shared with the RADIUS server.", secret=True, common=True),
     "unregistered_user_policies": StringList(
-        "Policies for users who are not registered in this mount.", of="/sys/policies/acl"
+        "Policies for users who are not registered in this mount.", values_from="/sys/policies/acl"
     ),
     "nas_port": Int("NAS-Port attribute of requests.", default=10),
     "nas_identifier": Text("NAS-Identifier attribute of requests."),

@@ -57,10 +57,11 @@ async def is_password_accepted(config: Config, username: str, password: str) -> 
 
     Raises RADIUSTimeout, or OSError if the server's host name cannot be resolved.
     """
-    name, secret = username.encode("utf-8", "replace"), password.encode("utf-8", "replace")
-    if len(name) > NAME_BYTES_MAX or len(secret) > PASSWORD_BYTES_MAX:
+    encoded_username = username.encode("utf-8", "replace")
+    encoded_password = password.encode("utf-8", "replace")
+    if len(encoded_username) > NAME_BYTES_MAX or len(encoded_password) > PASSWORD_BYTES_MAX:
         return False
-    request = _build_access_request(config, name, secret)
+    request = _build_access_request(config, encoded_username, encoded_password)
     protocol = _ResponseProtocol(request)
     async with asyncio.timeout(config.dial_timeout or None):
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(

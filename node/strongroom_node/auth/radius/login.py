@@ -9,7 +9,7 @@ from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_acce
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
-from strongroom_node.sdk.names.validation import is_plain, list_legacy_spellings, lower_case
+from strongroom_node.sdk.names.validation import is_normalized_username, list_legacy_spellings, lower_case
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -69,7 +69,7 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
         raise Unavailable("too many concurrent RADIUS logins; retry later")
     engine.logins_in_flight += 1
     try:
-        if not is_plain(username) or not await is_password_accepted(config, username, password):
+        if not is_normalized_username(username) or not await is_password_accepted(config, username, password):
             raise CredentialsInvalid("access denied by the authentication server")
     except (RADIUSTimeout, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
         _log.warning("no response from the radius server", host=config.host, reason=str(error))

@@ -8,7 +8,7 @@ PATHS = USERS.paths(
     "users/{name+}",
     fields={
         "name": Name("Name of the user."),
-        "policies": StringList("Policies granted at login.", of="/sys/policies/acl"),
+        "policies": StringList("Policies granted at login.", values_from="/sys/policies/acl"),
     },
     describe=lambda policies: {"policies": list(policies)},
     build_record=lambda _before, request: sanitize_policies(request.get("policies", [])),

@@ -63,8 +63,8 @@ def _verify_log(context: Context) -> int:
     latest_links: dict[str, dict[str, Any]] = {}
 
     def fetch_links(chain: str) -> dict[int, str]:
-        reply = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
-        server_links = reply.data().get("links") or []
+        response = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
+        server_links = response.data().get("links") or []
         latest_links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
         return {link["number"]: link["hash"] for link in server_links}
 
@@ -100,8 +100,8 @@ def _verify_log(context: Context) -> int:
 def _report_other_chains(context: Context, latest_links: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
     sources = {(link["node"], link["device"]) for link in latest_links.values()}
-    reply = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
-    for chain, link in (reply.data().get("key_info") or {}).items():
+    response = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
+    for chain, link in (response.data().get("key_info") or {}).items():
         if chain not in latest_links and (link["node"], link["device"]) in sources:
             yield (
                 f"These files do not include chain {chain} of the same device"

@@ -28,12 +28,12 @@ def build_query(data: dict[str, Any]) -> dict[str, str | list[str]]:
 def _read_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
-    reply = context.call(f"Error reading {path}", "GET", path, query=build_query(data), not_found_ok=True)
-    secret = reply.envelope()
-    if secret is None or (reply.status == 404 and secret.data is None and not secret.warnings):
+    response = context.call(f"Error reading {path}", "GET", path, query=build_query(data), not_found_ok=True)
+    secret = response.envelope()
+    if secret is None or (response.status == 404 and secret.data is None and not secret.warnings):
         return report_no_value(context, path)
     if context.format == "raw" and not context.flags.get_string("field"):
-        context.streams.print_raw(reply.body.decode("utf-8", "replace"))
+        context.streams.print_raw(response.body.decode("utf-8", "replace"))
         return OK
     return print_secret(context, secret)
 
@@ -54,10 +54,10 @@ def _send_data(context: Context, method: str) -> int:
     body = data if len(context.arguments) > 1 else None
     if method == "PATCH":
         body = data
-    reply = context.call(f"Error writing data to {path}", method, path, body)
-    if warning := reply.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
+    response = context.call(f"Error writing data to {path}", method, path, body)
+    if warning := response.headers.get(WARNING_HEADER):  # a response without a body has its warning in a header
         print_warnings(context, [warning])
-    return print_write_response(context, reply.envelope(), path)
+    return print_write_response(context, response.envelope(), path)
 
 
 def print_write_response(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
@@ -72,8 +72,8 @@ def print_write_response(context: Context, secret: ResponseEnvelope | None, path
 def _delete_path(context: Context) -> int:
     path = clean_path(context.arguments[0])
     data = parse_data(context.arguments[1:], context.streams)
-    reply = context.call(f"Error deleting {path}", "DELETE", path, query=build_query(data))
-    return print_delete_response(context, reply.envelope(), path)
+    response = context.call(f"Error deleting {path}", "DELETE", path, query=build_query(data))
+    return print_delete_response(context, response.envelope(), path)
 
 
 def print_delete_response(context: Context, secret: ResponseEnvelope | None, path: str) -> int:
@@ -148,12 +148,12 @@ def _unwrap_response(context: Context) -> int:
     else:
         body = None
         client = client.with_token(token or client.token)
-    reply = context.attempt(
+    response = context.run_request(
         "Error unwrapping",
         lambda: client.call("PUT", "sys/wrapping/unwrap", body, is_wrapped=False, not_found_ok=True),
     )
-    secret = reply.envelope()
-    if secret is None or reply.status == 404:
+    secret = response.envelope()
+    if secret is None or response.status == 404:
         context.streams.print_stderr("Could not find wrapped response")
         return SERVER_ERROR
     if _extract_keys(secret) is not None and not context.flags.get_string("field"):

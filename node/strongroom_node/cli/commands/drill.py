@@ -77,7 +77,7 @@ def _run_drill(context: Context) -> int:
             context.call("", "POST", API_PATH, request)
         return _plan_and_run(context, client, request)
     except CommandFailed as error:
-        error.code = EXIT_FAILED  # the usual code of a server error means "pending" here
+        error.code = EXIT_FAILED  # 2, the default for a server error, means "pending" here
         raise
 
 
@@ -98,7 +98,7 @@ def _build_request(context: Context) -> Body:
 
 
 def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
-    status = context.attempt("Error planning the drill", lambda: client.call("GET", API_PATH)).data()
+    status = context.run_request("Error planning the drill", lambda: client.call("GET", API_PATH)).data()
     if not status["ready"]:
         raise CommandFailed(f"Drill rejected: {status['reason']}.")
     _check_capabilities(client, status["mount"])
@@ -124,7 +124,7 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
             print_value(context, plan)
         return PENDING
     context.streams.flush()
-    drill = context.attempt("Error starting the drill", lambda: client.call("POST", API_PATH, request)).data()
+    drill = context.run_request("Error starting the drill", lambda: client.call("POST", API_PATH, request)).data()
     try:
         report = _measure_failover(context, clients, drill, plan["max_gap_seconds"])
     finally:

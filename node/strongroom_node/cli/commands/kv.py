@@ -115,10 +115,10 @@ def _put_secret(context: Context) -> int:
 def _write_version(context: Context, kv: KVPath, body: Body) -> int:
     path = kv.build_v2_path("data")
     try:
-        reply = context.call(f"Error writing data to {path}", "PUT", path, body)
+        response = context.call(f"Error writing data to {path}", "PUT", path, body)
     except CommandFailed as error:
         raise _add_version_to_cas_error(context, kv, error) from error.__cause__
-    return print_version(context, path, reply.envelope())
+    return print_version(context, path, response.envelope())
 
 
 def _add_version_to_cas_error(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
@@ -169,21 +169,21 @@ def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_patch_only
     path = kv.build_v2_path("data")
     options = {"cas": context.flags.get_int("cas")} if context.flags.get_int("cas") > 0 else {}
     try:
-        reply = context.call(f"Error writing data to {path}", "PATCH", path, {"data": data, "options": options})
+        response = context.call(f"Error writing data to {path}", "PATCH", path, {"data": data, "options": options})
     except CommandFailed as error:
         if not is_patch_only and error.status in {403, 405}:
             return _patch_by_read_modify_write(context, kv, data)
         if error.is_not_found:
             return report_no_value(context, path)
         raise _add_version_to_cas_error(context, kv, error) from error.__cause__
-    return print_version(context, path, reply.envelope())
+    return print_version(context, path, response.envelope())
 
 
 def read_version_for_update(context: Context, path: str, version: int = 0) -> ResponseEnvelope | None:
     """Read a version's data and metadata in preparation for a write. A 404 is returned, not raised."""
     client = context.create_client()
     query: dict[str, str | list[str]] = {"version": str(version)} if version else {}
-    return context.attempt(
+    return context.run_request(
         f"Error doing pre-read at {path}",
         lambda: client.call("GET", path, query=query, ignore_dry_run=True, is_wrapped=False, not_found_ok=True),
     ).envelope()

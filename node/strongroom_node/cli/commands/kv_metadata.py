@@ -86,12 +86,12 @@ def _patch_metadata(context: Context) -> int:
     if removals:
         body["custom_metadata"] = {**body.get("custom_metadata", {}), **dict.fromkeys(removals)}
     try:
-        reply = context.call(f"Error writing data to {path}", "PATCH", path, body)
+        response = context.call(f"Error writing data to {path}", "PATCH", path, body)
     except CommandFailed as error:
         if error.is_not_found:
             return report_no_value(context, path)
         raise
-    return print_write_response(context, reply.envelope(), path)
+    return print_write_response(context, response.envelope(), path)
 
 
 def _delete_metadata(context: Context) -> int:

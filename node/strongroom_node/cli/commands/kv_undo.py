@@ -89,8 +89,8 @@ def _send_request(
             )
             with client.open(
                 "PUT", "sys/undo/snapshot", upload, query, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
-            ) as reply:
-                body = json.loads(b"".join(iter_chunks(lambda: reply.read(CHUNK_BYTES))))
+            ) as stream:
+                body = json.loads(b"".join(iter_chunks(lambda: stream.read(CHUNK_BYTES))))
         return body["data"], body.get("warnings") or []
     except DryRun:
         raise

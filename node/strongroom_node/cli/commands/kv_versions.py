@@ -32,11 +32,11 @@ def _delete_versions(context: Context) -> int:
     if versions:
         kv.require_versioned("versions")
         path = kv.build_v2_path("delete")
-        reply = context.call(f"Error deleting {path}", "PUT", path, {"versions": versions})
+        response = context.call(f"Error deleting {path}", "PUT", path, {"versions": versions})
     else:
         path = kv.build_v2_path("data") if kv.version == 2 else kv.v1_path
-        reply = context.call(f"Error deleting {path}", "DELETE", path)
-    return print_delete_response(context, reply.envelope(), path)
+        response = context.call(f"Error deleting {path}", "DELETE", path)
+    return print_delete_response(context, response.envelope(), path)
 
 
 def _undelete_versions(context: Context) -> int:

@@ -18,8 +18,8 @@ def _require_lease_id(context: Context) -> str:
 
 def _look_up_lease(context: Context) -> int:
     lease_id = _require_lease_id(context)
-    reply = context.call(f"error looking up lease id {lease_id}", "PUT", "sys/leases/lookup", {"lease_id": lease_id})
-    return print_secret(context, reply.envelope())
+    response = context.call(f"error looking up lease id {lease_id}", "PUT", "sys/leases/lookup", {"lease_id": lease_id})
+    return print_secret(context, response.envelope())
 
 
 def _renew_lease(context: Context) -> int:

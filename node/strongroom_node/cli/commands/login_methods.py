@@ -39,10 +39,10 @@ def _log_in_with_token(client: SyncClient, credentials: LoginCredentials) -> Res
     if credentials.values.get("lookup", "true") in {"false", "0", "f"}:
         return convert_token_lookup({"id": token})
     try:
-        reply = client.with_token(token).call("GET", "auth/token/lookup-self")
+        response = client.with_token(token).call("GET", "auth/token/lookup-self")
     except APIError as error:
         raise LoginFailed(f"error looking up token: {error}") from error
-    return convert_token_lookup({**reply.data(), "id": token})
+    return convert_token_lookup({**response.data(), "id": token})
 
 
 def _log_in_with_password(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:

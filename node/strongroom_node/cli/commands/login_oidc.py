@@ -33,7 +33,7 @@ SLOW_DOWN_SECONDS: Final = 5
 _TIMEOUT_MESSAGE: Final = "the login timed out after ten minutes"
 _FALSE_WORDS: Final = frozenset({"", "0", "f", "false"})
 _LOGIN_PROMPT: Final = (
-    "Complete the login via your OIDC provider. {how}\n\n    {url}\n\n\nWaiting for the login to complete..."
+    "Complete the login via your OIDC provider. {instruction}\n\n    {url}\n\n\nWaiting for the login to complete..."
 )
 _PAGE_TEMPLATE: Final = "<!doctype html><meta charset=utf-8><title>Login</title><p>{text}</p>\n"
 
@@ -169,7 +169,7 @@ def _send_user_to_provider(credentials: LoginCredentials, data: dict[str, Any]) 
     instruction = "Launching browser to:" if is_opened else "Open this URL in a browser:"
     if user_code := data.get("user_code"):
         instruction = f"Your code is {user_code}. {instruction}"
-    credentials.print_note(_LOGIN_PROMPT.format(how=instruction, url=url))
+    credentials.print_note(_LOGIN_PROMPT.format(instruction=instruction, url=url))
 
 
 def _poll_for_login(

@@ -49,8 +49,8 @@ def _enter_parent(context: Context) -> tuple[Context, str]:
 def _create_namespace(context: Context) -> int:
     context, path = _enter_parent(context)
     body = {"custom_metadata": context.flags.get_pairs("custom-metadata")}
-    reply = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
-    secret = reply.envelope()
+    response = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
+    secret = response.envelope()
     if secret is None or secret.data is None:
         secret = context.call("Error reading namespace", "GET", f"sys/namespaces/{path}").envelope()
     return print_secret(context, secret)
@@ -60,8 +60,10 @@ def _patch_namespace(context: Context) -> int:
     context, path = _enter_parent(context)
     metadata: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
     metadata.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
-    reply = context.call("Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": metadata})
-    return print_secret(context, reply.envelope())
+    response = context.call(
+        "Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": metadata}
+    )
+    return print_secret(context, response.envelope())
 
 
 def _delete_namespace(context: Context) -> int:
@@ -95,8 +97,8 @@ def _print_namespaces(context: Context, verb: str) -> int:
     query: dict[str, str | list[str]] = {verb: "true"}
     if context.format != "table" or context.flags.get_bool("detailed"):
         return fetch_and_print_keys(context, "sys/namespaces", query)
-    reply = context.call("Error listing namespaces", "GET", "sys/namespaces", query=query, not_found_ok=True)
-    keys = reply.data().get("keys")
+    response = context.call("Error listing namespaces", "GET", "sys/namespaces", query=query, not_found_ok=True)
+    keys = response.data().get("keys")
     if not isinstance(keys, list) or not keys:
         context.streams.print_stderr("No namespaces found")
         return SERVER_ERROR

@@ -12,8 +12,8 @@ from strongroom_node.cli.flags import FORMAT
 
 def _print_path_help(context: Context) -> int:
     path = clean_path(context.arguments[0])
-    reply = context.call("Error retrieving help", "GET", path, query={"help": "1"})
-    body = reply.json()
+    response = context.call("Error retrieving help", "GET", path, query={"help": "1"})
+    body = response.json()
     if context.format == "table":
         context.streams.print_line(str(body.get("help") or "").strip())
     else:

@@ -115,10 +115,10 @@ def _list_pki_mounts(context: Context) -> list[str]:
 
 def _list_issuers(context: Context, mount: str) -> list[str]:
     mount_path = mount.strip("/")
-    reply = context.call(
+    response = context.call(
         f"Error listing {mount}", "GET", f"{mount_path}/issuers", query={"list": "true"}, not_found_ok=True
     )
-    return [f"{mount_path}/issuer/{name}" for name in reply.data().get("keys") or []]
+    return [f"{mount_path}/issuer/{name}" for name in response.data().get("keys") or []]
 
 
 def _issue_intermediate(context: Context) -> int:

@@ -84,8 +84,8 @@ def _register_plugin(context: Context) -> int:
         body["download"] = True
     if flags.is_provided("allowed-namespaces"):
         body["allowed_namespaces"] = [pattern for pattern in flags.get_list("allowed-namespaces") if pattern]
-    reply = context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
-    print_response_warnings(context, reply)
+    response = context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
+    print_response_warnings(context, response)
     context.streams.print_line(f"Success! Registered plugin: {name}")
     return OK
 
@@ -118,10 +118,10 @@ def _reload_plugins(context: Context) -> int:
         raise UsageFailed(f'"{kind}" is not a supported plugin type')
     path = f"sys/plugins/reload/{kind}/{plugin}" if kind else "sys/plugins/reload/backend"
     body: Body = {"scope": scope} if kind else {"plugin": plugin, "mounts": mounts or None, "scope": scope}
-    reply = context.call("Error reloading plugin/mounts", "PUT", path, body)
-    print_response_warnings(context, reply)
+    response = context.call("Error reloading plugin/mounts", "PUT", path, body)
+    print_response_warnings(context, response)
     subject = f"plugin: {plugin}" if plugin else f"mounts: {format_go_value(mounts)}"
-    reload_id = reply.data().get("reload_id")
+    reload_id = response.data().get("reload_id")
     if scope and reload_id:
         context.streams.print_line(f"Success! Reloading {subject}, reload_id: {reload_id}")
     else:

@@ -65,8 +65,10 @@ def _write_policy(context: Context) -> int:
 
 
 def _list_policies(context: Context) -> int:
-    reply = context.call("Error listing policies", "GET", "sys/policies/acl", query={"list": "true"}, not_found_ok=True)
-    data = reply.data()
+    response = context.call(
+        "Error listing policies", "GET", "sys/policies/acl", query={"list": "true"}, not_found_ok=True
+    )
+    data = response.data()
     policy_names = data.get("keys") or data.get("policies")
     names = [str(name) for name in policy_names] if isinstance(policy_names, list) else []
     if context.format != "table":

@@ -58,16 +58,16 @@ def _try_policy(context: Context) -> int:
     else:
         _print_changes(context, name, data)
     if data.get("unknown_policies") and not flags.get_bool("new"):
-        is_held = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
-        context.streams.print_stderr(escape_controls(_describe_unknown_policy(context, name, is_held=is_held)))
-        if not is_held:
+        is_attached = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
+        context.streams.print_stderr(escape_controls(_describe_unknown_policy(context, name, is_attached=is_attached)))
+        if not is_attached:
             return EXIT_DENIED
     return EXIT_DENIED if any(data["totals"][total] for total in ("denied", "unknown", "hidden")) else OK
 
 
-def _describe_unknown_policy(context: Context, name: str, *, is_held: bool) -> str:
+def _describe_unknown_policy(context: Context, name: str, *, is_attached: bool) -> str:
     """Report that a policy does not exist, and suggest the nearest name if the token may list the policies."""
-    text = f'The policy "{name}" does not exist{"" if is_held else ", and is not attached to anything"}.'
+    text = f'The policy "{name}" does not exist{"" if is_attached else ", and is not attached to anything"}.'
     with suppress(CommandFailed):
         names = context.call(_ERROR_PREFIX, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
         text += "".join(

@@ -57,16 +57,16 @@ def _join_cluster(context: Context) -> int:
         "non_voter": flags.get_bool("non-voter"),
     }
     try:
-        reply = context.call("Error joining the node to the Raft cluster", "POST", "sys/storage/raft/join", body)
+        response = context.call("Error joining the node to the Raft cluster", "POST", "sys/storage/raft/join", body)
     except CommandFailed as error:
         if "certificate verify failed" not in str(error).lower():
             raise
         has_ca = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
         reason = CLUSTER_PORT_HINT if has_ca or address.rstrip("/").endswith(":8201") else UNTRUSTED_LEADER_HINT
         raise CommandFailed(f"{error}\n\n{wrap_text(reason, 0)}") from error
-    if warning := reply.headers.get("X-Strongroom-Warning"):
+    if warning := response.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(wrap_text(warning, 0))
-    join_result = reply.data()
+    join_result = response.data()
     if context.format != "table":
         return print_value(context, join_result)
     context.streams.print_line(
@@ -77,8 +77,8 @@ def _join_cluster(context: Context) -> int:
 
 def _list_peers(context: Context) -> int:
     try:
-        reply = context.call("Error reading the raft cluster configuration", "GET", CONFIGURATION_PATH)
-        config = reply.data().get("config")
+        response = context.call("Error reading the raft cluster configuration", "GET", CONFIGURATION_PATH)
+        config = response.data().get("config")
     except CommandFailed as error:
         if error.status != 404:
             raise
@@ -87,7 +87,7 @@ def _list_peers(context: Context) -> int:
         context.streams.print_stderr("No raft cluster configuration found")
         return SERVER_ERROR
     if context.format != "table":
-        return print_secret(context, reply.envelope())
+        return print_secret(context, response.envelope())
     servers = config.get("servers")
     rows = [
         [
@@ -111,8 +111,8 @@ def _require_server_id(context: Context) -> str:
 
 def _remove_peer(context: Context) -> int:
     body = {"server_id": _require_server_id(context)}
-    reply = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
-    if warning := reply.headers.get("X-Strongroom-Warning"):
+    response = context.call("Error removing the peer from raft cluster", "PUT", "sys/storage/raft/remove-peer", body)
+    if warning := response.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(warning)
     else:
         context.streams.print_line("Peer removed successfully!")

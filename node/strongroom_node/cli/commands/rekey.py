@@ -48,7 +48,7 @@ UNSEAL_THRESHOLD_NOTICE: Final = (
 )
 KEEP_CURRENT_KEYS_NOTICE: Final = (
     "Again, these key shares are _not_ valid until verification is performed. Do not lose or discard your current key "
-    "shares until after verification is complete or you will be unable to {use} Vault. If you cancel the rekey "
+    "shares until after verification is complete or you will be unable to {purpose} Vault. If you cancel the rekey "
     "process or seal Vault before verification is complete the new shares will be discarded and the current shares "
     "will remain valid."
 )
@@ -82,8 +82,8 @@ def _run_rekey(context: Context) -> int:
         context.streams.print_line("Success! Deleted backed up keys (if they existed)")
         return OK
     if flags.get_bool("backup-retrieve"):
-        reply = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup_endpoint}")
-        return print_secret(context, reply.envelope())
+        response = context.call("Error retrieving rekey backed up keys", "GET", f"sys/rekey/{backup_endpoint}")
+        return print_secret(context, response.envelope())
     if flags.get_bool("cancel"):
         context.call("Error canceling rekey", "DELETE", f"{base_path}/{step}")
         context.streams.print_line("Success! Canceled rekeying (if it was started)")
@@ -210,7 +210,7 @@ def _print_keys(context: Context, status: Body, response: Body) -> int:
     if response.get("verification_required"):
         context.streams.print_line("\n" + wrap_text((UNVERIFIED_KEYS_NOTICE + unseal_note).format(**counts), 0))
         key_purpose = "unseal" if kind == "unseal" else "perform operations on"
-        context.streams.print_line("\n" + wrap_text(KEEP_CURRENT_KEYS_NOTICE.format(use=key_purpose), 0))
+        context.streams.print_line("\n" + wrap_text(KEEP_CURRENT_KEYS_NOTICE.format(purpose=key_purpose), 0))
         context.streams.print_line(f"\nVerification nonce: {format_go_value(response.get('verification_nonce', ''))}")
         return OK
     context.streams.print_line("\n" + wrap_text((SUCCESS_MESSAGE + unseal_note).format(**counts), 0))

@@ -43,7 +43,7 @@ def _show_status(context: Context) -> int:
     if state and state not in _STATE_DESCRIPTIONS:
         raise UsageFailed(f"-wait must be one of: {', '.join(_STATE_DESCRIPTIONS)}")
     with ProgressLine(context.streams.stderr) as progress:
-        status = site.wait_for_state(progress, state) if state else site.read_status(is_lookup=False)
+        status = site.wait_for_state(progress, state) if state else site.read_status(ignore_dry_run=False)
     if context.flags.get_string("field"):
         return print_map_field(context, status)
     if context.format != "table":

@@ -27,7 +27,7 @@ def _switch_over(context: Context) -> int:
         )
     if problem := _find_blocker(primary, primary_status, secondary, secondary_status):
         raise CommandFailed(f"{problem} Nothing was changed.")
-    secondary.read(f"checking the token at {secondary.address}", "lost", is_lookup=True)
+    secondary.read(f"checking the token at {secondary.address}", "lost", ignore_dry_run=True)
     is_demoted = primary_status["state"] == "idle"
     steps = [] if is_demoted else [f"Demote {primary.address}. Writes fail until the next step is done."]
     steps.append(f"Promote {secondary.address}, whose lag is {format_lag(secondary_status)}, once it has all writes.")

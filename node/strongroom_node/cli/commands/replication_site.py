@@ -44,20 +44,20 @@ class Site:
         self._client = SyncClient(settings, context.resolve_token() if token is None else token, is_dry_run=is_dry_run)
         self.address = redact_address(settings.address)
 
-    def read(self, action: str, path: str, *, is_lookup: bool = False) -> Body:
-        """Return the data of a path. A lookup that a command needs for its plan is also sent in a dry run."""
-        return self._context.attempt(
-            f"Error {action}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=is_lookup)
+    def read(self, action: str, path: str, *, ignore_dry_run: bool = False) -> Body:
+        """Return the data of a path. Set `ignore_dry_run` for a read that a command needs for its plan."""
+        return self._context.run_request(
+            f"Error {action}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=ignore_dry_run)
         ).data()
 
     def write(self, action: str, path: str, **fields: Any) -> Response:
         """Write the fields that are not empty strings to a path."""
         body = {name: value for name, value in fields.items() if value != ""}
-        return self._context.attempt(f"Error {action}", lambda: self._client.call("PUT", _API_PATH + path, body))
+        return self._context.run_request(f"Error {action}", lambda: self._client.call("PUT", _API_PATH + path, body))
 
-    def read_status(self, *, is_lookup: bool = True) -> Body:
+    def read_status(self, *, ignore_dry_run: bool = True) -> Body:
         """Return the site's replication status."""
-        return self.read(f"reading the replication status of {self.address}", "status", is_lookup=is_lookup)
+        return self.read(f"reading the replication status of {self.address}", "status", ignore_dry_run=ignore_dry_run)
 
     def wait_for_state(self, progress: ProgressLine, state: str) -> Body:
         """Wait until the site is in `state`, and return its status. For `stream-wals`, it must also have caught up."""

@@ -60,18 +60,18 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
         "cert_type": "user",
         "extensions": {f"permit-{name}": "" for name in _EXTENSIONS},
     }
-    reply = context.call(f"Error signing {public_key_path}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
+    response = context.call(f"Error signing {public_key_path}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
     if context.flags.get_bool("no-exec"):
-        return print_secret(context, reply.envelope())
+        return print_secret(context, response.envelope())
     with tempfile.TemporaryDirectory(prefix="strongroom-ssh-") as directory:
-        certificate = _write_file(directory, "certificate", _get_field(reply, "signed_key"))
+        certificate = _write_file(directory, "certificate", _get_field(response, "signed_key"))
         known_hosts = context.flags.get_string("user-known-hosts-file")
         strict_checking = context.flags.get_string("strict-host-key-checking")
         if host_ca_mount := context.flags.get_string("host-key-mount-point").strip("/"):
-            response = context.call("Error reading the host CA", "GET", f"{host_ca_mount}/config/ca")
+            ca_response = context.call("Error reading the host CA", "GET", f"{host_ca_mount}/config/ca")
             hostnames = context.flags.get_string("host-key-hostnames")
             known_hosts = _write_file(
-                directory, "known_hosts", f"@cert-authority {hostnames} {_get_field(response, 'public_key')}"
+                directory, "known_hosts", f"@cert-authority {hostnames} {_get_field(ca_response, 'public_key')}"
             )
             strict_checking = "yes"
         identity_options = [
@@ -107,12 +107,12 @@ def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[
     address = _resolve_host(host)
     role = context.flags.get_string("role") or _look_up_role(context, address)
     body = {"username": user, "ip": address}
-    reply = context.call(
+    response = context.call(
         "Error generating a one-time password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body
     )
     if context.flags.get_bool("no-exec"):
-        return print_secret(context, reply.envelope())
-    password = _get_field(reply, "key")
+        return print_secret(context, response.envelope())
+    password = _get_field(response, "key")
     host_key_options = _build_host_key_options(
         context.flags.get_string("user-known-hosts-file"), context.flags.get_string("strict-host-key-checking")
     )
@@ -185,8 +185,8 @@ def _run_program(command: Sequence[str], pass_fds: tuple[int, ...] = ()) -> int:
         raise CommandFailed(f"{command[0]} cannot be started: {(error.strerror or '').lower()}") from error
 
 
-def _get_field(reply: Response, name: str) -> str:
-    return str(reply.data().get(name) or "")
+def _get_field(response: Response, name: str) -> str:
+    return str(response.data().get(name) or "")
 
 
 SSH: Final = Command(

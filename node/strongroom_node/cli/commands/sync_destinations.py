@@ -44,10 +44,12 @@ def list_destinations(context: Context) -> list[str]:
     return [kind + name for kind, names in sorted(response.data().get("key_info", {}).items()) for name in names]
 
 
-def read_associations(context: Context, destination: str, *, is_lookup: bool = False) -> list[Body]:
+def read_associations(context: Context, destination: str, *, ignore_dry_run: bool = False) -> list[Body]:
     """Return a destination's entries: one for each secret, or for each of its keys."""
     error_prefix, path = f"Error reading the secrets of {destination}", f"{API_PATH}/{destination}/associations"
-    return list(context.call(error_prefix, "GET", path, ignore_dry_run=is_lookup).data()["associated_secrets"].values())
+    return list(
+        context.call(error_prefix, "GET", path, ignore_dry_run=ignore_dry_run).data()["associated_secrets"].values()
+    )
 
 
 def is_failed(entry: Body) -> bool:
@@ -128,7 +130,7 @@ def _delete_destination(context: Context) -> int:
     keeps_copies = flags.get_bool("keep-copies")
     if is_purge and keeps_copies:
         raise UsageFailed("-purge and -keep-copies are mutually exclusive")
-    total = len(read_associations(context, destination, is_lookup=True))
+    total = len(read_associations(context, destination, ignore_dry_run=True))
     if total and not is_purge and not keeps_copies:
         raise CommandFailed(
             f"{destination} still syncs secrets. Add -purge to delete their copies in the cloud, or -keep-copies"

@@ -21,10 +21,10 @@ def _look_up_token(context: Context) -> int:
         return print_secret(context, context.call(error_prefix, "GET", "auth/token/lookup-self").envelope())
     argument = context.arguments[0].strip()
     if is_accessor:
-        reply = context.call(error_prefix, "POST", "auth/token/lookup-accessor", {"accessor": argument})
+        response = context.call(error_prefix, "POST", "auth/token/lookup-accessor", {"accessor": argument})
     else:
-        reply = context.call(error_prefix, "POST", "auth/token/lookup", {"token": argument})
-    return print_secret(context, reply.envelope())
+        response = context.call(error_prefix, "POST", "auth/token/lookup", {"token": argument})
+    return print_secret(context, response.envelope())
 
 
 def _renew_token(context: Context) -> int:
@@ -32,19 +32,19 @@ def _renew_token(context: Context) -> int:
     increment = context.flags.get_int("increment") // SECOND
     target = context.arguments[0].strip() if context.arguments else None
     if target is None:
-        reply = context.call(error_prefix, "PUT", "auth/token/renew-self", {"increment": increment})
+        response = context.call(error_prefix, "PUT", "auth/token/renew-self", {"increment": increment})
     elif context.flags.get_bool("accessor"):
-        reply = context.call(
+        response = context.call(
             error_prefix, "POST", "auth/token/renew-accessor", {"accessor": target, "increment": increment}
         )
     else:
-        reply = context.call(error_prefix, "PUT", "auth/token/renew", {"increment": increment, "token": target})
-    auth = reply.json().get("auth")
+        response = context.call(error_prefix, "PUT", "auth/token/renew", {"increment": increment, "token": target})
+    auth = response.json().get("auth")
     if context.flags.get_bool("fail-if-not-fulfilled") and auth and int(auth.get("lease_duration") or 0) < increment:
         raise CommandFailed(
             "Token renewal completed with capped duration, failing the command because of --fail-if-not-fulfilled", 1
         )
-    return print_secret(context, reply.envelope())
+    return print_secret(context, response.envelope())
 
 
 def _check_revoke_arguments(context: Context) -> None:
@@ -93,12 +93,12 @@ def _show_capabilities(context: Context) -> int:
     if context.flags.get_bool("accessor"):
         if not token:
             raise UsageFailed("Not enough arguments with -accessor (expected 2, got 1)")
-        reply = context.call(error_prefix, "POST", "sys/capabilities-accessor", {"accessor": token[0], "path": path})
+        response = context.call(error_prefix, "POST", "sys/capabilities-accessor", {"accessor": token[0], "path": path})
     elif token:
-        reply = context.call(error_prefix, "POST", "sys/capabilities", {"token": token[0], "path": path})
+        response = context.call(error_prefix, "POST", "sys/capabilities", {"token": token[0], "path": path})
     else:
-        reply = context.call(error_prefix, "POST", "sys/capabilities-self", {"path": path})
-    capabilities = reply.data().get("capabilities")
+        response = context.call(error_prefix, "POST", "sys/capabilities-self", {"path": path})
+    capabilities = response.data().get("capabilities")
     names = sorted(str(name) for name in capabilities) if isinstance(capabilities, list) else []
     if context.format != "table":
         return print_value(context, names)

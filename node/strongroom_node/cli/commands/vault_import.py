@@ -66,7 +66,7 @@ def _run_import(context: Context) -> int:
     except (ImportFailed, ClientError, OSError) as error:
         raise CommandFailed(f"Error importing: {error}", EXIT_FAILED) from error
     if context.format == "table":
-        context.streams.print_line(f"{format_summary(report)}\n\n{_format_verdict(context, report)}")
+        context.streams.print_line(f"{format_summary(report)}\n\n{_format_conclusion(context, report)}")
     else:
         print_value(context, report)
     return EXIT_FAILED if report["problems"] else EXIT_PENDING if report["pending"] else OK
@@ -163,19 +163,19 @@ async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServe
 
     for number in _STOP_SIGNALS:
         loop.add_signal_handler(number, request_stop)
-    await job.follow(stop, context.flags.get_int("interval") / SECOND, progress, log=log, refresh=refresh_token)
+    await job.follow(stop, context.flags.get_int("interval") / SECOND, progress, log=log, refresh_token=refresh_token)
 
 
-def _format_verdict(context: Context, report: Body) -> str:
+def _format_conclusion(context: Context, report: Body) -> str:
     if not context.flags.get_bool("yes"):
-        verdict = "Nothing was changed." + (" To import, add -yes." if report["pending"] else "")
+        conclusion = "Nothing was changed." + (" To import, add -yes." if report["pending"] else "")
     elif report["problems"]:
-        verdict = "Compared both servers: there are problems. Resolve them, and run the command again."
+        conclusion = "Compared both servers: there are problems. Resolve them, and run the command again."
     elif report["pending"]:
-        verdict = "Compared both servers: the source has changed since the last round. Run the command again."
+        conclusion = "Compared both servers: the source has changed since the last round. Run the command again."
     else:
-        verdict = "Compared both servers: they match, except as listed."
-    return f"{verdict} Full report: {context.flags.get_string('report')}"
+        conclusion = "Compared both servers: they match, except as listed."
+    return f"{conclusion} Full report: {context.flags.get_string('report')}"
 
 
 IMPORT: Final = Command(

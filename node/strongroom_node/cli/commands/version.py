@@ -25,15 +25,15 @@ def _print_version(context: Context) -> int:
 
 
 def _print_version_history(context: Context) -> int:
-    reply = context.call("Error listing version history", "GET", "sys/version-history", query={"list": "true"})
-    data = reply.data()
+    response = context.call("Error listing version history", "GET", "sys/version-history", query={"list": "true"})
+    data = response.data()
     keys = data.get("keys")
     info = data.get("key_info")
     if not isinstance(keys, list) or not isinstance(info, dict):
         context.streams.print_stderr("Invalid response returned from Vault.")
         return SERVER_ERROR
     if context.format != "table":
-        return print_value(context, sort_keys(reply.json()))
+        return print_value(context, sort_keys(response.json()))
     rows = [["Version", "Installation Time", "Build Date"], ["-------", "-----------------", "----------"]]
     for key in keys:
         version_info = info.get(key)

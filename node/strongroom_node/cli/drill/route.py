@@ -18,13 +18,13 @@ def is_active_node(client: SyncClient, active_node: str, api_addresses: Mapping[
     A load balancer may also send every request to the active node, so the address itself decides: it resolves to that
     node's own `api_addr`, or it is the node's local listener. An `api_addr` that nodes share is a load balancer's.
     """
-    own_address = api_addresses.get(active_node, "")
-    if not own_address or list(api_addresses.values()).count(own_address) > 1:
+    active_address = api_addresses.get(active_node, "")
+    if not active_address or list(api_addresses.values()).count(active_address) > 1:
         return False
     if client.settings.address.startswith("unix:"):
         return _reports_active(client)
     hosts, port = _resolve_address(client.settings.address)
-    node_hosts, node_port = _resolve_address(own_address)
+    node_hosts, node_port = _resolve_address(active_address)
     if port != node_port:
         return False
     is_local = any(ipaddress.ip_address(host).is_loopback for host in hosts)

@@ -90,12 +90,12 @@ class _Lines:
         self._indent = indent
         self._lines: list[str] = []
         self._pending: list[_Attribute] = []
-        self._needs_gap = False
+        self._needs_blank_line = False
         self._follows_comment = False
 
     def add_attribute(self, item: _Attribute) -> None:
         """Add a one-line attribute."""
-        if self._needs_gap:
+        if self._needs_blank_line:
             self.add_blank_line()
         self._follows_comment = False
         self._pending.append(item)
@@ -103,7 +103,7 @@ class _Lines:
     def add_comment(self, text: str) -> None:
         """Add a comment on its own lines."""
         self._flush_attributes()
-        if self._needs_gap:
+        if self._needs_blank_line:
             self.add_blank_line()
         first_line, *other_lines = text.split("\n")
         self._lines += [f"{self._indent}{first_line.strip()}", *(line.rstrip() for line in other_lines)]
@@ -116,14 +116,14 @@ class _Lines:
             self.add_blank_line()
         self._lines += lines
         self._follows_comment = False
-        self._needs_gap = True
+        self._needs_blank_line = True
 
     def add_blank_line(self) -> None:
         """Add a blank line, unless there already is one."""
         self._flush_attributes()
         if self._lines and self._lines[-1]:
             self._lines.append("")
-        self._needs_gap = self._follows_comment = False
+        self._needs_blank_line = self._follows_comment = False
 
     def finish(self) -> list[str]:
         """Return all lines, without trailing blank ones."""

@@ -63,7 +63,7 @@ class Collection:
         """Return an item's path in reports."""
         return self.prefix + name
 
-    def omit(self, name: str, reason: str) -> None:
+    def report_omission(self, name: str, reason: str) -> None:
         """Report a part of an item that cannot be imported."""
         self.migration.omissions.add((self.locate(name), reason))
 

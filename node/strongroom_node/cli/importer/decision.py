@@ -18,7 +18,7 @@ class Status(StrEnum):
     OMITTED = "omitted"  # cannot be imported
 
 
-UNCLAIMED: Final = "?"
+UNKNOWN_FINGERPRINT: Final = "?"
 """A placeholder in a baseline that matches no fingerprint, so that this side always counts as changed."""
 
 CHANGE_STATUSES: Final = (Status.CREATE, Status.UPDATE, Status.DELETE)
@@ -52,7 +52,7 @@ def decide(baseline: Baseline, current: Observation) -> Status:
     if current.target != baseline.target and current.actual not in baseline.pending:
         if current.source != baseline.source:
             return Status.CONFLICT
-        return Status.DIFFERENT if baseline.target == UNCLAIMED else Status.TARGET_CHANGED
+        return Status.DIFFERENT if baseline.target == UNKNOWN_FINGERPRINT else Status.TARGET_CHANGED
     if not current.source:
         return Status.DELETE
     return Status.UPDATE if current.target else Status.CREATE

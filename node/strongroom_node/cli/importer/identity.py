@@ -47,13 +47,15 @@ class IdentityRecords(_IdentityCollection):
         """Translate the aliases' accessors, and drop the aliases of auth methods that are not imported."""
         accessors, aliases = self.migration.accessors, []
         if name != _strip_namespace(name):
-            self.omit(name, "the ID's namespace suffix: move secrets whose paths contain the ID with kv move")
+            self.report_omission(
+                name, "the ID's namespace suffix: move secrets whose paths contain the ID with kv move"
+            )
         for alias in source.get("aliases", ()):
             if alias["mount_accessor"] in accessors:
                 accessor = accessors[alias["mount_accessor"]]
                 aliases.append({**alias, "id": _strip_namespace(alias["id"]), "mount_accessor": accessor})
             else:
-                self.omit(name, f"the alias on {alias['mount_accessor']}: that auth method is not imported")
+                self.report_omission(name, f"the alias on {alias['mount_accessor']}: that auth method is not imported")
         return drop_empty({**source, "aliases": aliases}), target
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:

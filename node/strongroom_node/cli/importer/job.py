@@ -8,11 +8,11 @@ from contextlib import suppress
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Migration
 from strongroom_node.cli.importer.decision import CHANGE_STATUSES, PROBLEM_STATUSES, Status
+from strongroom_node.cli.importer.discovery import run_round
 from strongroom_node.cli.importer.report import build_report
 from strongroom_node.cli.importer.rounds import Mode, Outcome, Round
 from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadOnlyServer, TargetServer
 from strongroom_node.cli.importer.state import ImportState
-from strongroom_node.cli.importer.survey import run_round
 from strongroom_node.cli.progress import ProgressLine
 
 
@@ -31,12 +31,17 @@ class ImportJob:
     """An import between two servers. Its methods raise ImportFailed, and OSError for the state file."""
 
     def __init__(
-        self, source: ReadOnlyServer, target: TargetServer, cluster_ids: list[str], support: Body, state: ImportState
+        self,
+        source: ReadOnlyServer,
+        target: TargetServer,
+        cluster_ids: list[str],
+        target_capabilities: Body,
+        state: ImportState,
     ) -> None:
         self.state = state
         self._source, self._target = source, target
         self._cluster_ids = cluster_ids
-        self._support = support
+        self._target_capabilities = target_capabilities
         self._changes: Counter[tuple[str, Status]] = Counter()
         self._copied_digests: dict[tuple[str, int, int], bytes] = {}
         self._failures: dict[str, Outcome] = {}
@@ -44,19 +49,23 @@ class ImportJob:
     @classmethod
     async def connect(cls, source: ReadOnlyServer, target: TargetServer, state_path: str) -> "ImportJob":
         """Identify both servers before either gets a token, and check that the target allows an import."""
-        cluster_ids = [await source.identify(), await target.identify()]
+        cluster_ids = [await source.read_cluster_id(), await target.read_cluster_id()]
         if cluster_ids[0] == cluster_ids[1] and source.namespace == target.namespace:
             raise ImportFailed(f"{source.address} and {target.address} are the same cluster; check -from and -address")
         await _check_namespace(source)
         try:
-            support = await target.read("sys/import")
+            target_capabilities = await target.read("sys/import")
         except ItemFailed as error:
             raise ImportFailed(f"{error}. The target must be a Strongroom server, and its token needs sudo") from error
-        if support is None:
+        if target_capabilities is None:
             raise ImportFailed(f"the target {target.address} does not have sys/import")
-        key = bytes.fromhex(support["fingerprint_key"])
+        key = bytes.fromhex(target_capabilities["fingerprint_key"])
         return cls(
-            source, target, cluster_ids, support, ImportState(state_path, f"{cluster_ids[0]}/{source.namespace}", key)
+            source,
+            target,
+            cluster_ids,
+            target_capabilities,
+            ImportState(state_path, f"{cluster_ids[0]}/{source.namespace}", key),
         )
 
     async def report(self, mode: Mode, progress: ProgressLine) -> Body:
@@ -83,27 +92,27 @@ class ImportJob:
         progress: ProgressLine,
         *,
         log: Callable[[str], None],
-        refresh: Callable[[], None],
+        refresh_token: Callable[[], None],
     ) -> None:
-        """Copy in rounds until `stop` is set. `refresh` runs before each round; a round that fails is logged."""
+        """Copy in rounds until `stop` is set. `refresh_token` runs before each round; a round that fails is logged."""
         while not stop.is_set():
             try:
-                refresh()
+                refresh_token()
                 changes, problems = await self.copy(progress)
                 log(f"{changes:,} changes copied, {problems:,} problems")
             except ImportFailed as error:
                 log(f"round failed and will be retried: {error}")
             with suppress(TimeoutError):
                 await asyncio.wait_for(stop.wait(), interval_seconds)
-        refresh()
+        refresh_token()
 
     async def _run(self, mode: Mode, progress: ProgressLine) -> tuple[Migration, Round]:
         progress.show_wait("Reading the mounts")
         # A cutover moves a DNS name or a load balancer, after which a token would go to the wrong cluster.
         for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
-            if await server.identify() != cluster_id:
+            if await server.read_cluster_id() != cluster_id:
                 raise ImportFailed(f"{server.address} no longer points to the {server.role} cluster")
-        migration = Migration(self._source, self._target, self._support, self._copied_digests)
+        migration = Migration(self._source, self._target, self._target_capabilities, self._copied_digests)
         import_round = Round(self.state, mode, progress)
         await run_round(migration, import_round)
         return migration, import_round

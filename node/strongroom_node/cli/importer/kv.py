@@ -28,7 +28,7 @@ def parse_micros(text: str | None) -> int:
 
 
 def parse_history(metadata: Body) -> Body:
-    """Convert a metadata response to the history that `sys/import/secret` takes. A gap becomes a destroyed version."""
+    """Convert metadata to the history that `sys/import/secret` takes. A missing version is marked as destroyed."""
     current_version = metadata["current_version"]
     version_metadata = metadata.get("versions") or {}
     first_version = min(map(int, version_metadata), default=current_version + 1)
@@ -151,7 +151,7 @@ class VersionedSecrets(UnversionedSecrets):
         history = parse_history(response["data"])
         if server is self.migration.source:
             if response["data"].get("metadata_cas_required"):
-                self.omit(name, "settings that the target does not have: metadata_cas_required")
+                self.report_omission(name, "settings that the target does not have: metadata_cas_required")
             return {"history": history}
         return {"history": history, "cas": hashlib.sha256(encode_canonical(response["data"])).hexdigest()}
 
@@ -163,7 +163,9 @@ class VersionedSecrets(UnversionedSecrets):
         if lost_versions := [
             str(number) for number, version in index_versions(desired).items() if version != versions[number]
         ]:
-            self.omit(name, f"data of deleted versions ({', '.join(lost_versions)}): undelete on the source to copy it")
+            self.report_omission(
+                name, f"data of deleted versions ({', '.join(lost_versions)}): undelete on the source to copy it"
+            )
         return desired, actual
 
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:

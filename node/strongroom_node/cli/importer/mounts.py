@@ -43,7 +43,7 @@ async def read_mount_table(server: ReadOnlyServer) -> dict[str, Body]:
     return {**engines, **{f"auth/{path}": entry for path, entry in methods.items()}}
 
 
-def identify_type(entry: Body) -> str:
+def normalize_mount_type(entry: Body) -> str:
     """Return a mount's type, with the version for KV and with aliases such as `oidc` resolved."""
     name = str(entry["type"]).removeprefix("ns_")
     if name in {"kv", "generic"}:
@@ -74,12 +74,12 @@ class Mounts(Collection):
             return None
         config = {**(entry.get("config") or {}), "description": entry.get("description")}
         if is_source and (unsupported_settings := [field for field in _UNSUPPORTED_SETTINGS if config.get(field)]):
-            self.omit(name, f"settings that the target does not have: {', '.join(unsupported_settings)}")
+            self.report_omission(name, f"settings that the target does not have: {', '.join(unsupported_settings)}")
         lockout = config.get("user_lockout_config") or {}
         return drop_empty(
             {field: config.get(field) for field in _TUNING_DEFAULTS}
             | {
-                "type": identify_type(entry),
+                "type": normalize_mount_type(entry),
                 "listing_visibility": config.get("listing_visibility") == "unauth" and "unauth",
                 "token_type": name.startswith("auth/") and name != TOKEN_PATH and config.get("token_type"),
                 "user_lockout_config": drop_empty(

@@ -55,9 +55,11 @@ class ACLPolicies(PasswordPolicies):
             if not self._is_enforced_on_target(keys):
                 if desired == target:
                     condition = " and ".join(keys)
-                    self.omit(name, f"{condition} is not supported, and the target's copy may allow access without it")
+                    self.report_omission(
+                        name, f"{condition} is not supported, and the target's copy may allow access without it"
+                    )
             elif "mfa_methods" in keys:
-                self.omit(name, _MFA_METHODS_OMITTED)
+                self.report_omission(name, _MFA_METHODS_OMITTED)
         return desired, target
 
     def check_importable(self, _name: str, source: Body, _target: Body | None) -> None:

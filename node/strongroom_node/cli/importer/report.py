@@ -12,7 +12,7 @@ from strongroom_node.cli.importer.rounds import Outcome
 SUMMARY_LINES_MAX: Final = 20
 SUMMARY_PATHS_MAX: Final = 3
 
-_URGENT_REASONS: Final = (
+_OMISSION_RANK_PATTERNS: Final = (
     re.compile(r"control_group|mfa_methods"),
     re.compile(r"MFA|Sentinel|CEL|CRL|denied|expires|quota|audit devices|does not have"),
     re.compile(r"\bkey\b"),
@@ -124,4 +124,7 @@ def _describe_group(section: str, entry: Body) -> str:
 
 
 def _rank_omission(reason: str) -> int:
-    return next((rank for rank, pattern in enumerate(_URGENT_REASONS) if pattern.search(reason)), len(_URGENT_REASONS))
+    return next(
+        (rank for rank, pattern in enumerate(_OMISSION_RANK_PATTERNS) if pattern.search(reason)),
+        len(_OMISSION_RANK_PATTERNS),
+    )

@@ -9,7 +9,14 @@ from typing import NamedTuple
 
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Collection, NotImportable
-from strongroom_node.cli.importer.decision import CHANGE_STATUSES, UNCLAIMED, Baseline, Observation, Status, decide
+from strongroom_node.cli.importer.decision import (
+    CHANGE_STATUSES,
+    UNKNOWN_FINGERPRINT,
+    Baseline,
+    Observation,
+    Status,
+    decide,
+)
 from strongroom_node.cli.importer.servers import CONCURRENCY, ItemFailed
 from strongroom_node.cli.importer.state import ImportState, encode_canonical
 from strongroom_node.cli.progress import ProgressLine
@@ -204,7 +211,7 @@ class Round:
                 baseline = baseline._replace(pending=(*baseline.pending, fingerprint))
             self.state.put(collection.key, name, baseline)
 
-        baseline = baseline._replace(source=UNCLAIMED, pending=())  # so that a failed write is retried
+        baseline = baseline._replace(source=UNKNOWN_FINGERPRINT, pending=())  # so that a failed write is retried
         record_intent(item_state.desired)
         if item_state.source is None:
             await collection.delete(name)
@@ -215,7 +222,7 @@ class Round:
             self._record_baseline(collection, name, result)
         else:
             # A client may have written in between, so the target's state must not become the baseline.
-            self.state.put(collection.key, name, Baseline(result.source, UNCLAIMED))
+            self.state.put(collection.key, name, Baseline(result.source, UNKNOWN_FINGERPRINT))
 
     async def _read(self, collection: Collection, name: str, source: Body | None) -> _ItemState:
         target = None if collection.is_target_missing else await collection.read(collection.migration.target, name)

@@ -60,7 +60,7 @@ class ReadOnlyServer:
         """Close the connections."""
         await self._session.close()
 
-    async def identify(self) -> str:
+    async def read_cluster_id(self) -> str:
         """Return the ID of the cluster at the address, without sending the token. Raises ImportFailed."""
         try:
             health = (await self._session.forward("GET", "/v1/sys/health", [])).json()
@@ -135,8 +135,8 @@ class ReadOnlyServer:
     def _translate(self, error: ClientError) -> Exception:
         """Convert a client error to ImportFailed if the server is unavailable, and otherwise to ItemFailed."""
         message = f"{self.role}: {error}"
-        is_down = isinstance(error, RequestFailed) and error.status in {0, 412, 429, 502, 503, 504}
-        return ImportFailed(message) if is_down or isinstance(error, ResponseInvalid) else ItemFailed(message)
+        is_unavailable = isinstance(error, RequestFailed) and error.status in {0, 412, 429, 502, 503, 504}
+        return ImportFailed(message) if is_unavailable or isinstance(error, ResponseInvalid) else ItemFailed(message)
 
 
 class TargetServer(ReadOnlyServer):

@@ -68,7 +68,7 @@ def encode_value(value: Any, field_type: str, stored: Any) -> Any:
     return write_json(value) if field_type == "text" and isinstance(value, dict) else value
 
 
-class Settings(Collection):
+class SettingCollection(Collection):
     """One configuration, or the roles or users under a prefix. Only the fields that the target declares are copied.
 
     With `is_mount_new`, the import has enabled the mount, so a configuration without a baseline is a default.
@@ -104,7 +104,7 @@ class Settings(Collection):
         if document is None:
             return None
         if server is self.migration.source and self._needs_secret(document) and not self._spec.is_manual:
-            self.omit(name, f"{self._spec.secret}: not returned by the source, so set it on the target")
+            self.report_omission(name, f"{self._spec.secret}: not returned by the source, so set it on the target")
         return dict(self._spec.omitted_defaults) | document
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -131,13 +131,13 @@ class Settings(Collection):
             if not (field in _DEPRECATED_TOKEN_FIELDS and f"token_{field}" in source)
         }
         if rotation_fields := [field for field in _ROTATION_FIELDS if source.pop(field, None)]:
-            self.omit(
+            self.report_omission(
                 name,
                 f"{', '.join(rotation_fields)}: set it after the cutover, or both servers would rotate the credential",
             )
         set_fields = {field for field, value in drop_empty(source).items() if value != _IMPLIED_DEFAULTS.get(field)}
         if unsupported_fields := sorted(set_fields - fields.keys() - _READ_ONLY_FIELDS):
-            self.omit(name, f"settings that the target does not have: {', '.join(unsupported_fields)}")
+            self.report_omission(name, f"settings that the target does not have: {', '.join(unsupported_fields)}")
         return {field: value for field, value in source.items() if field in fields}
 
     async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
@@ -184,7 +184,7 @@ class Settings(Collection):
         return body
 
 
-class AppRoles(Settings):
+class AppRoles(SettingCollection):
     """AppRoles, which keep their role IDs."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -197,7 +197,7 @@ class AppRoles(Settings):
         )
 
 
-class UserpassUsers(Settings):
+class UserpassUsers(SettingCollection):
     """Userpass users. A new one has no password; a password that was set on the target stays."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -210,7 +210,7 @@ class UserpassUsers(Settings):
         return body if target is not None else {**body, "password_hash": NO_PASSWORD_HASH}
 
 
-class TokenRoles(Settings):
+class TokenRoles(SettingCollection):
     """Token roles. A deprecated field such as `period` is returned only if it was written without its successor."""
 
     def _complete_body(self, body: Body, source: Body, _target: Body | None) -> Body:
@@ -220,7 +220,7 @@ class TokenRoles(Settings):
         return body
 
 
-class LDAPConfig(Settings):
+class LDAPConfig(SettingCollection):
     """An LDAP configuration. Older ones have an empty `userfilter`, which means the default."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -230,7 +230,7 @@ class LDAPConfig(Settings):
         return config
 
 
-class DatabaseConnections(Settings):
+class DatabaseConnections(SettingCollection):
     """Database connections. They are not verified, because they have no password yet."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -248,7 +248,7 @@ class DatabaseConnections(Settings):
         return {**body, "verify_connection": False}
 
 
-class SSHRoles(Settings):
+class SSHRoles(SettingCollection):
     """SSH roles. An issuer gets another ID when its key is imported, so roles refer to it by name on the target."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -263,11 +263,11 @@ class SSHRoles(Settings):
                 raise
         if issuer.get("issuer_name"):
             return {**role, "issuer_ref": issuer["issuer_name"]}
-        self.omit(name, "issuer_ref: the issuer will have a different ID, so give it a name on the source")
+        self.report_omission(name, "issuer_ref: the issuer will have a different ID, so give it a name on the source")
         return role
 
 
-SPECIAL_COLLECTIONS: Final[dict[tuple[str, str], type[Settings]]] = {
+SPECIAL_COLLECTIONS: Final[dict[tuple[str, str], type[SettingCollection]]] = {
     ("approle", "role/"): AppRoles,
     ("database", "config/"): DatabaseConnections,
     ("ldap", "config"): LDAPConfig,
@@ -275,4 +275,4 @@ SPECIAL_COLLECTIONS: Final[dict[tuple[str, str], type[Settings]]] = {
     ("token", "roles/"): TokenRoles,
     ("userpass", "users/"): UserpassUsers,
 }
-"""The collections that need more than `Settings`, by mount type and path."""
+"""The collections that need more than `SettingCollection`, by mount type and path."""

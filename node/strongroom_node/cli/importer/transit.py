@@ -50,9 +50,11 @@ class TransitKeys(Collection):
             return None
         if server is self.migration.source and key.get("exportable"):
             if key.get("auto_rotate_period"):
-                self.omit(name, "auto_rotate_period: set it after the cutover, or the two keys would diverge")
+                self.report_omission(
+                    name, "auto_rotate_period: set it after the cutover, or the two keys would diverge"
+                )
             if key["min_decryption_version"] > max(key.get("min_available_version", 0), 1):
-                self.omit(name, "versions below min_decryption_version: lower it on the source to copy them")
+                self.report_omission(name, "versions below min_decryption_version: lower it on the source to copy them")
         creation_times = {
             number: parse_micros(version["creation_time"]) // 1_000_000 if isinstance(version, dict) else version
             for number, version in (key.get("keys") or {}).items()

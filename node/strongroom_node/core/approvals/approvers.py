@@ -45,7 +45,7 @@ class Approvers:
         is_excluded = not factor.self_authorization and self.is_same_entity(participant, pending.requester)
         return not is_excluded and self.is_member(participant, factor)
 
-    def list_counted(self, pending: PendingRequest, factor: RequiredFactor) -> list[Participant]:
+    def list_counted_authorizations(self, pending: PendingRequest, factor: RequiredFactor) -> list[Participant]:
         """Return the authorizations that count for a factor now, at most one for each entity."""
         approvers_by_entity: dict[tuple[str, str], Participant] = {}
         for approver in pending.authorizations:
@@ -56,7 +56,7 @@ class Approvers:
     def is_approved(self, pending: PendingRequest, factors: Iterable[RequiredFactor]) -> bool:
         """Return whether a request is not denied, and has enough authorizations for each of these factors."""
         return pending.denial is None and all(
-            len(self.list_counted(pending, factor)) >= factor.approvals for factor in factors
+            len(self.list_counted_authorizations(pending, factor)) >= factor.approvals for factor in factors
         )
 
     def _resolve_id(self, participant: Participant) -> tuple[str, str]:

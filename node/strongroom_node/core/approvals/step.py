@@ -120,7 +120,7 @@ class ApprovalStep:
     def admit(self, request: Request, decision: Decision) -> None:
         """Mark a request as controlled. Raises RequestError if it could never run."""
         declaration = request.declaration
-        if declaration is not None and (declaration.where is Where.OWN or declaration.streams):
+        if declaration is not None and (declaration.where is Where.LOCAL or declaration.streams):
             raise PermissionDenied(
                 "permission denied: the request needs approval, which node-local and streaming paths do not support"
             )
@@ -179,7 +179,7 @@ class ApprovalStep:
         ttl = min((group.ttl for group in decision.control_groups if group.ttl), default=DEFAULT_TTL_SECONDS)
         ttl = min(ttl, self.store.get_config().max_ttl or ttl)
         with self.store.view.transaction() as tx:
-            info, pending = self.store.create_in(tx, draft, ttl, encoded_request, data)
+            info, pending = self.store.create_in_transaction(tx, draft, ttl, encoded_request, data)
             self.emit_event(tx, "request", pending, requester)
         await tx.commit()
         warning = "approval required: the request has not run; unwrap the wrapping token once it is approved"
@@ -188,7 +188,7 @@ class ApprovalStep:
     async def _claim(self, request: Request, entry: TokenEntry, key: str, decision: Decision | None) -> None:
         """Delete an approved request, and wait until that is committed. Raises BadRequest or PermissionDenied."""
         with self.store.view.transaction() as tx:
-            pending = self.store.get_in(tx, key)
+            pending = self.store.get_in_transaction(tx, key)
             if pending is None:
                 raise BadRequest(INVALID_TOKEN)
             self._require_approved(pending)
@@ -199,7 +199,7 @@ class ApprovalStep:
                     f'"{pending.operation}" was approved, but the target has been created or deleted since; '
                     "send the request again"
                 )
-            self.store.remove_in(tx, pending)
+            self.store.remove_in_transaction(tx, pending)
             self.emit_event(tx, "execute", pending, pending.requester)
         await tx.commit()
 

@@ -101,27 +101,29 @@ class ApprovalStore:
 
     # --- writing, in a transaction of `view`
 
-    def get_in(self, tx: Transaction, key: str) -> PendingRequest | None:
+    def get_in_transaction(self, tx: Transaction, key: str) -> PendingRequest | None:
         """Return a request as the transaction sees it, or None if its token is gone."""
         if not self._tokens.is_usable(tx, key):
             return None
         return tx.at(self._cubbyholes).get_checked(key + _RECORD_SUFFIX, decode_pending)
 
-    def create_in(
+    def create_in_transaction(
         self, tx: Transaction, draft: PendingRequest, ttl: float, encoded_request: bytes, data: dict[str, Any]
     ) -> tuple[WrapInfo, PendingRequest]:
         """Store a request with a new token, whose key, accessor and expiry complete `draft`. Raises TooManyRequests."""
         self._prune_and_require_capacity(tx, draft.client)
-        info, entry = self._wrapping.create_token_in(tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP)
+        info, entry = self._wrapping.create_token_in_transaction(
+            tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP
+        )
         pending = replace(draft, key=entry.key, accessor=entry.accessor, expire_time=entry.expire_time)
         cubbyhole_tx = tx.at(self._cubbyholes)
         cubbyhole_tx.put(entry.key + _REQUEST_SUFFIX, encrypt_request(info.token, encoded_request))
         cubbyhole_tx.put(entry.key + _DATA_SUFFIX, msgspec.json.encode(data))
-        self.put_in(tx, pending)
+        self.put_in_transaction(tx, pending)
         tx.put(_build_index_key(pending), b"")
         return info, pending
 
-    def put_in(self, tx: Transaction, pending: PendingRequest) -> None:
+    def put_in_transaction(self, tx: Transaction, pending: PendingRequest) -> None:
         """Store the new state of a request. A denial also deletes what the request would have sent."""
         cubbyhole_tx = tx.at(self._cubbyholes)
         cubbyhole_tx.put(pending.key + _RECORD_SUFFIX, msgspec.json.encode(pending))
@@ -129,9 +131,9 @@ class ApprovalStore:
             cubbyhole_tx.delete(pending.key + _REQUEST_SUFFIX)
             cubbyhole_tx.delete(pending.key + _DATA_SUFFIX)
 
-    def remove_in(self, tx: Transaction, pending: PendingRequest) -> None:
+    def remove_in_transaction(self, tx: Transaction, pending: PendingRequest) -> None:
         """Delete a request with its wrapping token."""
-        self._tokens.remove_in(tx, pending.key)
+        self._tokens.remove_in_transaction(tx, pending.key)
         tx.delete(_build_index_key(pending))
 
     def _prune_and_require_capacity(self, tx: Transaction, client: str) -> None:

@@ -89,7 +89,7 @@ class AutoUnsealer:
         else:
             if is_done:
                 return
-        self._retry_tasks.start("opening", lambda: self._retry_unseal(sleep))
+        self._retry_tasks.start("auto-unseal", lambda: self._retry_unseal(sleep))
 
     def mark_unsealed(self) -> None:
         """Record that the barrier was unsealed. If it is sealed later, it stays sealed until operators unseal it."""

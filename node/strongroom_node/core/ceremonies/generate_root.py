@@ -73,7 +73,7 @@ class GenerateRoot:
             with translate_errors("error parsing PGP key: "):
                 fingerprint = parse_recipient(body.pgp_key).fingerprint
         pgp_key = "" if otp else body.pgp_key
-        attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, is_guarded=is_authorized)
+        attempt = RootGeneration(random_uuid(), otp, pgp_key, fingerprint, requires_token=is_authorized)
         await self._key_store.run_exclusive(lambda: self._start_attempt(attempt))
         return self.get_status(generated_otp)
 
@@ -94,7 +94,7 @@ class GenerateRoot:
 
     async def _start_attempt(self, attempt: RootGeneration) -> None:
         self._require_unsealed()
-        require_replaceable(self._attempt, "root generation", is_authorized=attempt.is_guarded)
+        require_replaceable(self._attempt, "root generation", is_authorized=attempt.requires_token)
         self.reset()
         self._attempt = attempt
 

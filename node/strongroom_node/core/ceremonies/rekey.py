@@ -66,7 +66,7 @@ class Rekey:
             "required": self._key_store.read_share_plan().threshold,
             "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
             "backup": parameters.has_backup,
-            "verification_required": parameters.is_verified,
+            "verification_required": parameters.requires_verification,
         }
         if progress is not None and progress.is_verifying:
             status["verification_nonce"] = progress.verification_nonce
@@ -82,7 +82,7 @@ class Rekey:
         require_replaceable(self._progress, "rekey", is_authorized=is_authorized)
         parameters = await self._validate_request(body)
         await self._key_store.run_exclusive(
-            lambda: self._start_rekey(RekeyProgress(parameters, random_uuid(), is_guarded=is_authorized))
+            lambda: self._start_rekey(RekeyProgress(parameters, random_uuid(), requires_token=is_authorized))
         )
         warnings = [warning for list_warnings in self._warning_sources for warning in list_warnings()]
         if self.lacks_recovery_keys:
@@ -106,7 +106,7 @@ class Rekey:
             self._require_unsealed()
             if not self.lacks_recovery_keys:
                 raise BadRequest("recovery keys already exist")
-            progress = RekeyProgress(parameters, random_uuid(), is_guarded=True)
+            progress = RekeyProgress(parameters, random_uuid(), requires_token=True)
             await self._start_rekey(progress)
             try:
                 response = await self._generate_new_key(progress)
@@ -159,7 +159,7 @@ class Rekey:
             "started": progress.is_verifying,
             "t": progress.parameters.plan.threshold,
             "n": progress.parameters.plan.shares,
-            "progress": len(progress.verified),
+            "progress": len(progress.verification_shares),
         }
 
     async def restart_verification(self, *, is_authorized: bool = False) -> dict[str, Any]:
@@ -190,7 +190,7 @@ class Rekey:
 
     async def _start_rekey(self, progress: RekeyProgress) -> None:
         self._require_unsealed()
-        require_replaceable(self._progress, "rekey", is_authorized=progress.is_guarded)
+        require_replaceable(self._progress, "rekey", is_authorized=progress.requires_token)
         self.reset()
         self._progress = progress
 
@@ -286,9 +286,9 @@ class Rekey:
             **build_key_fields("keys", encrypted_shares),
             "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
             "backup": parameters.has_backup,
-            "verification_required": parameters.is_verified,
+            "verification_required": parameters.requires_verification,
         }
-        if parameters.is_verified:
+        if parameters.requires_verification:
             progress.begin_verification(new_key, random_uuid())
             return response | {"verification_nonce": progress.verification_nonce}
         await self._commit_new_key(new_key, parameters.plan)
@@ -341,17 +341,17 @@ def _check_pgp_keys(body: RekeyBody) -> None:
 
 def require_replaceable(attempt: RekeyProgress | RootGeneration | None, name: str, *, is_authorized: bool) -> None:
     """Raise BadRequest if a ceremony is in progress that this caller may not replace."""
-    if attempt is not None and (attempt.is_guarded or not is_authorized):
+    if attempt is not None and (attempt.requires_token or not is_authorized):
         raise BadRequest(f"{name} already in progress")
 
 
 def require_cancel_permission(attempt: RekeyProgress | RootGeneration | None, *, is_authorized: bool) -> None:
     """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
-    if attempt is not None and attempt.is_guarded and not is_authorized:
+    if attempt is not None and attempt.requires_token and not is_authorized:
         raise PermissionDenied("this operation was started with a token, so canceling it requires a token")
 
 
 def _reset_verification_nonce(progress: RekeyProgress) -> None:
     """Restart the verification with a new nonce after wrong shares, unless the rekey was started with a token."""
-    if not progress.is_guarded:
+    if not progress.requires_token:
         progress.restart_verification(random_uuid())

@@ -328,7 +328,7 @@ class SealManager:
         self._seal_tasks.start("seal", seal.run)
         self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, self._clock)
         if self.has_recovery_keys and not self.is_sealed:
-            self._health_tasks.start("seal watch", self.health_monitor.run)
+            self._health_tasks.start("seal health", self.health_monitor.run)
 
     async def _shut_down(self) -> None:
         await self._seal_tasks.stop()
@@ -352,7 +352,7 @@ class SealManager:
             raise
         self.auto_unsealer.mark_unsealed()
         if self.has_recovery_keys:
-            self._health_tasks.start("seal watch", self.health_monitor.run)
+            self._health_tasks.start("seal health", self.health_monitor.run)
         log.info("unsealed")
 
     def _reset_ceremonies(self) -> None:

@@ -31,12 +31,12 @@ class InvitedNode(Protocol):
         """Return the wrapped join key, which the seal must unwrap."""
         ...
 
-    async def enter(self, join_key: SecretBytes) -> None:
+    async def join(self, join_key: SecretBytes) -> None:
         """Join the cluster, and return once its keys are stored on this node. Raises BadRequest or Unavailable."""
         ...
 
     def abort_join(self) -> None:
-        """Make `enter` return soon. Safe to call whether or not it is running."""
+        """Make `join` return soon. Safe to call whether or not it is running."""
         ...
 
 
@@ -132,7 +132,7 @@ class ShareUnsealer:
 
     async def _join_cluster(self, invited_node: InvitedNode, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""
-        await invited_node.enter(await self._key_store.unwrap_join_key(invited_node.wrapped_join_key, unseal_key))
+        await invited_node.join(await self._key_store.unwrap_join_key(invited_node.wrapped_join_key, unseal_key))
         self._invited_node = None
 
     def _get_share_plan(self) -> SharePlan:

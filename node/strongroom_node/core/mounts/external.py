@@ -162,10 +162,12 @@ class ExternalCatalog:
     async def update(self, kind: str, name: str, change: Callable[[Registration], Registration]) -> None:
         """Change a plugin's registration in one transaction."""
         with self._view.transaction() as tx:
-            self.update_in(tx, kind, name, change)
+            self.update_in_transaction(tx, kind, name, change)
         await tx.commit()
 
-    def update_in(self, tx: Transaction, kind: str, name: str, change: Callable[[Registration], Registration]) -> None:
+    def update_in_transaction(
+        self, tx: Transaction, kind: str, name: str, change: Callable[[Registration], Registration]
+    ) -> None:
         """Change a plugin's registration, and delete it along with its last version. Raises BadRequest."""
         tx = tx.at(self._view)
         key = f"{kind}/{name}"

@@ -38,7 +38,7 @@ class Route:
     type: EngineType
     engine: Engine
     table: PathTable
-    names: Mapping[int, NamedPath] = field(default_factory=dict)
+    named_paths: Mapping[int, NamedPath] = field(default_factory=dict)
     """The table's paths that contain a name with several spellings, keyed by `id(path)`."""
     has_external_systems: bool = field(init=False)
     """The type's property, which is too slow to compute for each request."""
@@ -56,30 +56,30 @@ class Route:
     def canonicalize_path(self, path: str) -> str:
         """Return the canonical path that a request for this path has after routing."""
         matched = self.match(path[len(self.mount.path) :], Operation.HELP)
-        named_path = None if matched is None else self.names.get(id(matched[0]))
+        named_path = None if matched is None else self.named_paths.get(id(matched[0]))
         if matched is None or named_path is None:
             return path
         return self.mount.path + named_path.build_path(named_path.read(matched[1]))
 
     def find_spelling(self, path: Path) -> Spelling | None:
         """Return where full paths that match `path` contain a name with several spellings, or None."""
-        named_path = self.names.get(id(path))
+        named_path = self.named_paths.get(id(path))
         return None if named_path is None or self.engine.tells_case else named_path.spelling.with_mount(self.mount.path)
 
     def select_node(self, full_path: str, operation: Operation) -> Where:
         """Return which node should handle a request, based on this node's state."""
         match = self.match(full_path[len(self.mount.path) :], operation)
         if match is None:
-            return Where.USUAL
+            return Where.DEFAULT
         path, captures = match
         if path.writes is None:
             return path.where
-        named_path = self.names.get(id(path))
+        named_path = self.named_paths.get(id(path))
         try:
             will_write = path.writes(self.engine, captures if named_path is None else named_path.read(captures))
         except StorageError:
             return path.where  # the handler will hit the same error, after authorization
-        return Where.USUAL if will_write else path.where
+        return Where.DEFAULT if will_write else path.where
 
     def is_replayable(self, full_path: str, operation: Operation) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""
@@ -149,7 +149,7 @@ class Router:
     def find_spelling(self, path: str) -> Spelling | None:
         """Return `Route.find_spelling` for a full path, outside of a request."""
         route = self.find(path)
-        if route is None or not route.names:
+        if route is None or not route.named_paths:
             return None
         matched = route.match(path[len(route.mount.path) :], Operation.HELP)
         return None if matched is None else route.find_spelling(matched[0])
@@ -228,6 +228,6 @@ class Router:
         path_table = self._tables.get(id(paths))
         if path_table is None or path_table[0].paths is not paths:
             path_table = self._tables[id(paths)] = PathTable(paths), index_named_paths(paths)
-        route = Route(mount=mount, type=engine_type, engine=engine, table=path_table[0], names=path_table[1])
+        route = Route(mount=mount, type=engine_type, engine=engine, table=path_table[0], named_paths=path_table[1])
         self._routes[mount.path] = route
         return route

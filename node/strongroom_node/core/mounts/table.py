@@ -122,7 +122,7 @@ class MountTable:
     async def add(self, mount: Mount) -> None:
         """Add a mount to the table. Raises BadRequest if its path is in use."""
         with self._view.transaction() as tx:
-            self.put_in(tx, mount)
+            self.put_in_transaction(tx, mount)
         await tx.commit()
 
     async def replace(self, before: Mount, after: Mount) -> None:
@@ -133,22 +133,22 @@ class MountTable:
         """
         with self._view.transaction() as tx:
             self._require_unchanged(tx, before)
-            self.put_in(tx, after)
+            self.put_in_transaction(tx, after)
         await tx.commit()
 
     def _require_unchanged(self, tx: Transaction, mount: Mount) -> None:
         if tx.get_checked(_build_storage_key(mount), _decode_mount) != mount:
             raise BadRequest(f'the mount "{mount.path}" was modified concurrently; check it and retry')
 
-    def put_in(self, tx: Transaction, mount: Mount) -> None:
+    def put_in_transaction(self, tx: Transaction, mount: Mount) -> None:
         """Write an entry in the caller's transaction. Raises BadRequest if a mount or a namespace has its path."""
-        self.require_free_in(tx, mount.path, mount.uuid)
+        self.require_free_in_transaction(tx, mount.path, mount.uuid)
         name = mount.path.partition("/")[0]
         if self._child_names is not None and name.isascii() and tx.at(self._child_names).get(name) is not None:
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(name))
         tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
-    def require_free_in(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
+    def require_free_in_transaction(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
         """Raise BadRequest if an applied or in-flight mount other than `own_uuid` is at, above or below `path`."""
         tx = tx.at(self._view)
         mounts_by_uuid: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
@@ -175,7 +175,7 @@ class MountTable:
         """Replace an entry in the trash by `mount`. Raises BadRequest if its path is in use or the entry is gone."""
         with self._view.transaction() as tx:
             self.trash.take(tx, entry)
-            self.put_in(tx, mount)
+            self.put_in_transaction(tx, mount)
         await tx.commit()
 
     def check_free(self, path: str) -> None:

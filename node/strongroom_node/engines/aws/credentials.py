@@ -30,7 +30,7 @@ async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Resp
 
 
 _FIELDS: Final = {
-    "name": Text("Name of the role.", of="roles"),
+    "name": Text("Name of the role.", values_from="roles"),
     "role_arn": Text("ARN of the AWS role to assume. Required if role_arns has more than one."),
     "role_session_name": Text("Session name to use when assuming the role."),
     "ttl": Duration("TTL of STS credentials. IAM users use the TTL in config/lease."),

@@ -13,7 +13,7 @@ import msgspec
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.engines.aws.engine import AWSSecretsEngine, translate_rejection
-from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse
+from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse
 from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
@@ -188,7 +188,7 @@ async def _delete_key(engine: AWSSecretsEngine, username: str, key: str) -> None
     try:
         await engine.call_iam("rotate", "DeleteAccessKey", UserName=username, AccessKeyId=key)
     except AWSErrorResponse as error:
-        if error.code != MISSING:
+        if error.code != NO_SUCH_ENTITY:
             raise translate_rejection(error) from None
 
 
@@ -245,7 +245,7 @@ PATHS = (
             "access_key": Text("ID of the access key."),
             "secret_key": Text("The secret access key.", secret=True),
         },
-        fields={"name": Text("Name of the static role.", of="static-roles")},
+        fields={"name": Text("Name of the static role.", values_from="static-roles")},
         help="Read the current key of a static role.",
         title="Current credentials",
     ),

@@ -22,7 +22,7 @@ from strongroom_node.engines.aws.engine import (
     render_name,
     translate_rejection,
 )
-from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse, describe_aws_error
+from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse, describe_aws_error
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.intents import REJECTIONS, Creation
@@ -86,7 +86,7 @@ async def _send_creation_call(
         try:
             return await creation.send(call)
         except AWSErrorResponse as error:
-            if error.code != MISSING or parameters["UserName"] not in error.reason:
+            if error.code != NO_SUCH_ENTITY or parameters["UserName"] not in error.reason:
                 raise
             await asyncio.sleep(PROPAGATION_BACKOFF.compute_delay(failures))
     return await creation.send(call)
@@ -175,7 +175,7 @@ async def _remove_attachments(engine: AWSSecretsEngine, user: str, attachment: _
     try:
         members = await engine.list_iam("remove", list_action, UserName=user)
     except AWSErrorResponse as error:
-        if error.code != MISSING:
+        if error.code != NO_SUCH_ENTITY:
             raise
         return
     for member in members:
@@ -187,7 +187,7 @@ async def _delete_if_exists(engine: AWSSecretsEngine, action: str, **parameters:
     try:
         await engine.call_iam("remove", action, **parameters)
     except AWSErrorResponse as error:
-        if error.code != MISSING:
+        if error.code != NO_SUCH_ENTITY:
             raise
         return False
     return True

@@ -102,7 +102,7 @@ async def _create_registration(
         created = await client.call_graph(
             "PATCH", _build_application_path(application), operation="create an application", **options
         )
-        if not created and not is_retry:  # a 204: the application is not ours, and must not be deleted
+        if not created and not is_retry:  # a 204: this mount did not create it, so it must not be deleted
             raise BadRequest(f"the application {application.name} already exists in Azure")
         return created
 
@@ -158,7 +158,7 @@ async def find_application(client: AzureClient, application: Application) -> App
     """Return the application with its IDs, or None if Azure does not find it."""
     graph_object = await client.find_graph(_build_application_path(application), operation="read an application")
     if graph_object is None or application.object_id not in {"", graph_object.get("id")}:
-        return None  # another ID is a different application, which took the name after ours was deleted
+        return None  # another ID is a different application, which took the name after this one was deleted
     application = replace(
         application, object_id=require_text(graph_object, "id"), client_id=require_text(graph_object, "appId")
     )
@@ -203,7 +203,7 @@ def is_replicating(error: CloudError) -> bool:
 
 
 def is_ownership_replicating(error: CloudError) -> bool:
-    """Return whether a change of an application that we have just created may succeed later.
+    """Return whether a change of a newly created application may succeed later.
 
     With `Application.ReadWrite.OwnedBy`, a replica that lacks the application's owner denies the change.
     """

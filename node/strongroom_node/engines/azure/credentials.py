@@ -158,7 +158,7 @@ PASSWORD: Final = SecretType(
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Name("Name of the role.", of="roles")},
+        fields={"name": Name("Name of the role.", values_from="roles")},
         read=_create_credentials,
         where=Where.ACTIVE,
         response_fields={

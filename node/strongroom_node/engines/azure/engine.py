@@ -54,7 +54,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Application(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An application that this mount created or is about to create, and everything that it may have been granted.
 
-    `name` is its random `uniqueName`, which proves that it is ours. Azure's IDs are empty until they are known.
+    `name` is its random `uniqueName`, which proves ownership. Azure's IDs are empty until they are known.
     """
 
     name: str
@@ -72,7 +72,7 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     client_id: str = ""
     principal_id: str = ""
     imported_assignments: dict[str, str] = {}
-    """The random IDs of the role assignments that Vault created before a takeover, by the IDs that we would derive."""
+    """The random IDs of the role assignments that Vault created before a takeover, by their derived IDs."""
 
 
 CONFIG: Final = Records("config", Config)

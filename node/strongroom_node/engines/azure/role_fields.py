@@ -76,10 +76,10 @@ def update_role(before: Role, request: Request) -> Role:
     if before.persist_app and not role.persist_app:
         raise BadRequest("persist_app cannot be turned off: delete the role, which deletes its application")
     if role.persist_app:
-        own_id = before.application_object_id if before.persist_app else ""
-        if request.get("application_object_id", "") not in {"", own_id}:
+        persisted_object_id = before.application_object_id if before.persist_app else ""
+        if request.get("application_object_id", "") not in {"", persisted_object_id}:
             raise BadRequest("persist_app creates an application, so application_object_id must be empty")
-        role = msgspec.structs.replace(role, application_object_id=own_id)
+        role = msgspec.structs.replace(role, application_object_id=persisted_object_id)
     _validate_role(role)
     return role
 
@@ -105,10 +105,10 @@ def _validate_role(role: Role) -> None:
         raise BadRequest(f"Invalid value for sign_in_audience field. Valid values are: {', '.join(SIGN_IN_AUDIENCES)}")
     if any(len(tag) > TAG_CHARACTERS_MAX or " " in tag for tag in role.tags):
         raise BadRequest(f"a tag must have at most {TAG_CHARACTERS_MAX} characters and must not contain spaces")
-    is_existing = role.application_object_id and not role.persist_app
-    if is_existing and role.permanently_delete:
+    uses_existing_application = role.application_object_id and not role.persist_app
+    if uses_existing_application and role.permanently_delete:
         raise BadRequest("permanently_delete must be false if application_object_id is provided")
-    if not (is_existing or role.azure_roles or role.azure_groups):
+    if not (uses_existing_application or role.azure_roles or role.azure_groups):
         raise BadRequest(
             "either Azure role definitions, group definitions, or an Application Object ID must be provided"
         )

@@ -13,7 +13,7 @@ from strongroom_node.engines.consul.engine import (
     ConsulEngine,
     describe_failure,
 )
-from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebFailed, apply_request_fields
+from strongroom_node.sdk.api import BadRequest, Request, Response, Text, WebRequestFailed, apply_request_fields
 
 FIELDS: Final = {
     "address": Text("Address of a Consul agent, as host:port or unix://PATH.", required=True, common=True),
@@ -80,7 +80,7 @@ async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
     await engine.system.require_active()
     with engine.system.connection().track_call("login"):
         response = await engine.send_request(config, "PUT", "acl/bootstrap", {})
-    with suppress(WebFailed, KeyError, TypeError):
+    with suppress(WebRequestFailed, KeyError, TypeError):
         if response.status == 200:
             return str(response.json()["SecretID"])
     reason = describe_failure(response, config) if response.status in {401, 403, 500} else f"status {response.status}"

@@ -18,7 +18,7 @@ from strongroom_node.sdk.api import (
     SecretType,
     SystemRejected,
     Text,
-    WebFailed,
+    WebRequestFailed,
     WebResponse,
     Where,
 )
@@ -92,7 +92,7 @@ async def _create_token(
 def _decode_object(response: WebResponse) -> dict[str, Any]:
     try:
         decoded = response.json()
-    except WebFailed:
+    except WebRequestFailed:
         return {}
     return decoded if isinstance(decoded, dict) else {}
 
@@ -127,7 +127,7 @@ TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token, account_fi
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Text("Name of the role.", of="roles")},
+        fields={"name": Text("Name of the role.", values_from="roles")},
         read=_issue_token,
         where=Where.ACTIVE,
         response_fields={

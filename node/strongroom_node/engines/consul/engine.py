@@ -19,7 +19,7 @@ from strongroom_node.sdk.api import (
     SystemRejected,
     SystemUnreachable,
     WebClient,
-    WebFailed,
+    WebRequestFailed,
     WebResponse,
     create_tls_context,
     parse_base_url,
@@ -107,7 +107,7 @@ class ConsulEngine(Engine):
                 tls=await self._get_tls_context(config) if url.startswith("https:") else None,
                 unix_socket=config.address.removeprefix(UNIX_PREFIX) if is_socket else "",
             )
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
         is_outage = response.status == 500 and _OUTAGE.search(_QUOTED.sub("", describe_failure(response, config)))
         if is_outage or response.status > 500 or response.status == 429:

@@ -44,7 +44,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "name": Text("Name of the connection."),
     "plugin_name": Text(
         "Name of the database plugin, such as postgresql-database-plugin.",
-        of="/sys/plugins/catalog/database",
+        values_from="/sys/plugins/catalog/database",
         common=True,
     ),
     "connection_url": Text("Connection URL, with the placeholders {{username}} and {{password}}.", common=True),
@@ -52,7 +52,7 @@ FIELDS: Final[Mapping[str, Field]] = {
     "password": Text("Password of the root user.", secret=True, common=True),
     "allowed_roles": StringList("Roles that may use the connection; * is a wildcard. Default: none.", common=True),
     "verify_connection": Bool("Whether to verify the connection before storing it.", default=True),
-    "password_policy": Text("Password policy for generated passwords.", of="/sys/policies/password"),
+    "password_policy": Text("Password policy for generated passwords.", values_from="/sys/policies/password"),
     "username_template": Text("Template for generated usernames."),
     "root_rotation_statements": StatementsField("Statements that rotate the root user's password.", syntax="sql"),
     "tls_ca": Text("CA certificates that verify the database server, in PEM.", syntax="file"),
@@ -114,7 +114,7 @@ _RESPONSE_FIELDS: Final = (
     "disable_automated_rotation",
     "skip_static_role_import_rotation",
 )
-_ROTATION_TIMES: Final = ("rotation_period", "rotation_schedule", "rotation_window")
+_ROTATION_FIELDS: Final = ("rotation_period", "rotation_schedule", "rotation_window")
 """Vault shows these at the top level, and earlier releases showed them in `connection_details`."""
 _DETAIL_FIELDS: Final = tuple(
     name
@@ -132,7 +132,7 @@ def describe_connection(config: Config) -> dict[str, Any]:
     if config.written_username != "":
         details["username"] = config.written_username or config.username
     return {
-        **{name: getattr(config, name) for name in (*_RESPONSE_FIELDS, *_ROTATION_TIMES)},
+        **{name: getattr(config, name) for name in (*_RESPONSE_FIELDS, *_ROTATION_FIELDS)},
         "connection_details": describe_details(config) if config.is_external else with_whole_seconds(details),
         "plugin_version": config.external_version,
         "rotation_policy": "",
@@ -419,7 +419,7 @@ PATHS = (
     Path(
         "reset/{name}",
         update=_reset_connection,
-        fields={"name": Text("Name of the connection.", of="config")},
+        fields={"name": Text("Name of the connection.", values_from="config")},
         works_on_hold=True,
         help="Reset a database connection.",
         title="Reset the connection",

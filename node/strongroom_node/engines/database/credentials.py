@@ -82,14 +82,14 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     internal = {**_build_revocation_data(role_name, role, username), **_locate_new_user(role, database)}
     secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
     statement_seconds = database.plugin.statement_seconds
-    may_outlast = server.may_outlast or statement_count > AWAITED_STATEMENTS_MAX
+    may_outlast_timeout = server.may_outlast_timeout or statement_count > AWAITED_STATEMENTS_MAX
     intent = engine.system.intend(
         request,
         secret,
         system=role.db_name,
         wait_seconds=statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STEPS),
         second_revocation_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, statement_seconds * statement_count)
-        if may_outlast
+        if may_outlast_timeout
         else 0.0,
     )
     mark = engine.mark_prefix + intent.lease_id
@@ -310,7 +310,7 @@ USER_SECRET: Final = SecretType(
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Text("Name of the role.", of="roles")},
+        fields={"name": Text("Name of the role.", values_from="roles")},
         read=_issue_credentials,
         where=Where.ACTIVE,
         response_fields={

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.errors import BadRequest
 
 NESTING_MAX: Final = 8
@@ -106,12 +107,13 @@ class Placeholder:
     """Whether it is the whole string of such a clause in CREATE ROLE or ALTER ROLE."""
 
 
+@renamed_fields(pieces="fragments")
 @dataclass(frozen=True, slots=True)
 class DollarQuoted:
     """The content of a dollar-quoted string."""
 
     tag: str
-    pieces: tuple["Fragment", ...]
+    fragments: tuple["Fragment", ...]
 
 
 Fragment = str | Placeholder | DollarQuoted

@@ -32,7 +32,7 @@ STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_stat
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
-    "db_name": Text("Name of the connection.", of="config", label="Connection", common=True),
+    "db_name": Text("Name of the connection.", values_from="config", label="Connection", common=True),
     "creation_statements": StatementsField(
         "Statements that create a user, with {{name}}, {{password}} and {{expiration}}.", common=True, syntax="sql"
     ),
@@ -147,11 +147,11 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
         if not matches_any(name, config.allowed_roles):
             warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
         return warnings
-    missing = f'connection "{role.db_name}" does not exist: check db_name, or write config/{role.db_name}'
+    missing_warning = f'connection "{role.db_name}" does not exist: check db_name, or write config/{role.db_name}'
     for dialect in (POSTGRESQL, MYSQL):
         with suppress(StatementInvalid):
-            return [missing, *check_fields(dialect)]
-    return [missing]
+            return [missing_warning, *check_fields(dialect)]
+    return [missing_warning]
 
 
 PATHS = ROLES.paths(

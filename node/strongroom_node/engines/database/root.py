@@ -80,7 +80,7 @@ PATHS = (
     Path(
         "rotate-root/{name}",
         update=_rotate_now,
-        fields={"name": Text("Name of the connection.", of="config")},
+        fields={"name": Text("Name of the connection.", values_from="config")},
         help="Rotate the password of a connection's root user.",
         title="Rotate the root password",
     ),
@@ -90,7 +90,7 @@ PATHS = (
         sudo=True,
         where=Where.ACTIVE,
         response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
-        fields={"name": Text("Name of the connection.", of="config")},
+        fields={"name": Text("Name of the connection.", values_from="config")},
         side_effects=True,
         help="Read the password of a connection's root user. It is rotated an hour later.",
         title="Read the root password",

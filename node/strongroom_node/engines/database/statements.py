@@ -19,6 +19,7 @@ from strongroom_node.engines.database.lexer import (
     StatementInvalid,
     split_statements,
 )
+from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.fields import Field, FieldInvalid, Text
 from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
@@ -45,6 +46,7 @@ _UNQUOTED_IDENTIFIER: Final = re.compile(r"[a-z_][a-z0-9_]*")
 _USER_COMMAND: Final = re.compile(r"(?:CREATE|ALTER) (?:ROLE|USER|GROUP) (?!MAPPING\b)")
 
 
+@renamed_fields(pieces="fragments")
 @dataclass(frozen=True, slots=True)
 class Statement:
     """One statement as the operator wrote it."""
@@ -52,30 +54,30 @@ class Statement:
     dialect: Dialect
     command: str
     """The first words in upper case, without comments, each followed by one space."""
-    pieces: tuple[Fragment, ...]
+    fragments: tuple[Fragment, ...]
 
     @property
     def text(self) -> str:
         """Return the operator's text without the placeholders."""
-        return " ".join(fragment for fragment in _flatten(self.pieces) if isinstance(fragment, str))
+        return " ".join(fragment for fragment in _flatten(self.fragments) if isinstance(fragment, str))
 
     @property
     def placeholders(self) -> list[Placeholder]:
         """Return the placeholders outside comments, including unknown ones."""
-        return [fragment for fragment in _flatten(self.pieces) if isinstance(fragment, Placeholder)]
+        return [fragment for fragment in _flatten(self.fragments) if isinstance(fragment, Placeholder)]
 
     def fill(self, values: Mapping[str, str], verifier: str = "") -> str:
         """Return the statement with its values. A `verifier` replaces the password where a role's password is set.
 
         Raises StatementInvalid.
         """
-        return "".join(self._render(fragment, values, verifier) for fragment in self.pieces)
+        return "".join(self._render(fragment, values, verifier) for fragment in self.fragments)
 
     def _render(self, fragment: Fragment, values: Mapping[str, str], verifier: str) -> str:
         if isinstance(fragment, str):
             return fragment
         if isinstance(fragment, DollarQuoted):
-            body = "".join(self._render(child, values, verifier) for child in fragment.pieces)
+            body = "".join(self._render(child, values, verifier) for child in fragment.fragments)
             if (body + fragment.tag).index(fragment.tag) < len(body):
                 raise StatementInvalid(f"a value inside {fragment.tag} contains this delimiter: use a longer tag")
             return fragment.tag + body + fragment.tag
@@ -110,7 +112,7 @@ class Statement:
 def _flatten(fragments: Sequence[Fragment]) -> Iterator[str | Placeholder]:
     for fragment in fragments:
         if isinstance(fragment, DollarQuoted):
-            yield from (fragment.tag, *_flatten(fragment.pieces), fragment.tag)
+            yield from (fragment.tag, *_flatten(fragment.fragments), fragment.tag)
         else:
             yield fragment
 

@@ -37,7 +37,7 @@ from strongroom_node.sdk.tasks import TaskType
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
-    "db_name": Text("Name of the connection.", of="config", label="Connection", common=True),
+    "db_name": Text("Name of the connection.", values_from="config", label="Connection", common=True),
     "username": Text("Existing user whose password is rotated.", common=True, ignores_null=True),
     "second_username": Text(
         "Second existing user. Rotations alternate between the two users, "
@@ -295,14 +295,14 @@ PATHS = (
             "rotation_period": Duration("Interval between rotations."),
             "rotation_schedule": Text("Schedule of rotations."),
         },
-        fields={"name": Text("Name of the static role.", of="static-roles")},
+        fields={"name": Text("Name of the static role.", values_from="static-roles")},
         help="Read the user of a static role, and its password.",
         title="Current credentials",
     ),
     Path(
         "rotate-role/{name}",
         update=_rotate_now,
-        fields={"name": Text("Name of the static role.", of="static-roles")},
+        fields={"name": Text("Name of the static role.", values_from="static-roles")},
         help="Rotate the password of a static role now.",
         title="Rotate the password",
     ),

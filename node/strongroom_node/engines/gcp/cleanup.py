@@ -51,7 +51,7 @@ class Garbage(NamedTuple):
     grants: Bindings
     key_ids: tuple[str, ...]
     key_attempts: tuple[float, ...]
-    has_account: bool
+    includes_account: bool
 
 
 def find_garbage(ledger: Ledger, referencing_records: dict[str, ManagedAccount]) -> Garbage:
@@ -66,7 +66,7 @@ def find_garbage(ledger: Ledger, referencing_records: dict[str, ManagedAccount])
         ),
         key_ids=tuple(key_id for key_id in ledger.key_ids if key_id not in needed_keys),
         key_attempts=ledger.key_attempts,
-        has_account=bool(ledger.creation_tag)
+        includes_account=bool(ledger.creation_tag)
         and not any(key.startswith(ROLESETS.prefix) for key in referencing_records),
     )
 
@@ -94,7 +94,7 @@ class _CleanupRun:
         await self._identify_account()
         for resource, roles in garbage.grants.items():
             await self._try_step(partial(self._remove_roles, resource, roles))
-        if garbage.has_account:
+        if garbage.includes_account:
             await self._try_step(self._delete_account)
             return
         for key_id in garbage.key_ids:
@@ -175,7 +175,7 @@ class _CleanupRun:
             await self._store(lambda stored: replace(stored, key_ids=tuple(sorted({*stored.key_ids} - {key_id}))))
 
     async def _delete_orphaned_keys(self) -> None:
-        """Delete the keys of our own account that were created during an attempt, and that nothing references."""
+        """Delete the keys of a roleset's account that were created during an attempt, and that nothing references."""
         ledger, system = self._ledger, self._engine.system
         recorded_key_ids = {
             *ledger.key_ids,
@@ -194,7 +194,7 @@ class _CleanupRun:
 
 
 def _find_referencing_records(source: StorageView | Transaction, ledger: Ledger) -> dict[str, ManagedAccount]:
-    records = {key: source.get_checked(key, ROLESETS.decode) for key in ledger.users}
+    records = {key: source.get_checked(key, ROLESETS.decode) for key in ledger.record_keys}
     return {key: record for key, record in records.items() if record is not None and record.email == ledger.email}
 
 
@@ -219,7 +219,7 @@ async def clean_up(engine: GCPSecretsEngine, email: str) -> bool:
             tx,
             email,
             ledger,
-            None if is_clean and not referencing_records else replace(ledger, users=tuple(referencing_records)),
+            None if is_clean and not referencing_records else replace(ledger, record_keys=tuple(referencing_records)),
         )
         if is_clean:
             engine.system.schedule(tx, TASK.name, email, 0)
@@ -248,7 +248,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
         async with engine.lock(email):
             if (ledger := LEDGERS.get(engine.view, email)) is None:
                 continue
-            await engine.store_ledger(ledger.name, partial(replace, users=()))
+            await engine.store_ledger(ledger.name, partial(replace, record_keys=()))
             reason = outage or "a new object is not yet visible in GCP"
             try:
                 if not outage and await clean_up(engine, email):
@@ -258,7 +258,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
             except SystemUnreachable as error:
                 reason = outage = str(error)  # further calls would only add their timeouts
             if any(garbage := find_garbage(engine.get_ledger(ledger.name), {})):
-                leftovers = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.has_account}
+                leftovers = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.includes_account}
                 _log.error(
                     "gcp cleanup incomplete; objects remain",
                     mount=engine.mount.path,

@@ -59,7 +59,7 @@ class KeyLease(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def add_key_attempt(ledger: Ledger, requested_at: float) -> Ledger:
-    """Record the time of a request for a key whose response may be lost, if the account is one that we created."""
+    """Record the time of a request for a key whose response may be lost, if this mount created the account."""
     return replace(ledger, key_attempts=(*ledger.key_attempts, requested_at)) if ledger.creation_tag else ledger
 
 
@@ -192,7 +192,7 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
     return Path(
         pattern,
         fields={
-            "name": Text(f"Name of the {prefix.replace('-', ' ')}.", of=prefix),
+            "name": Text(f"Name of the {prefix.replace('-', ' ')}.", values_from=prefix),
             "key_algorithm": Text(
                 "Algorithm of the key.", default=KEY_ALGORITHM, query=True, choices=_CHOICES["key_algorithm"]
             ),

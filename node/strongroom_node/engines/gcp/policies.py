@@ -109,7 +109,7 @@ async def retry_edit(
     """Retry a policy edit after `is_pending` errors and server errors. Each attempt rereads the policy, so is safe."""
     rest = gcp.rest
     return await rest.retry_unknown_outcomes(
-        lambda _is_repeated: rest.retry_until_consistent(edit, is_pending=is_pending, deadline=deadline)
+        lambda _is_retry: rest.retry_until_consistent(edit, is_pending=is_pending, deadline=deadline)
     )
 
 

@@ -50,7 +50,7 @@ class AccountChange:
         self.account = account
         self.warnings: list[str] = []
 
-    async def begin(self) -> None:
+    async def start(self) -> None:
         """Register the record in the ledger, and schedule a cleanup in case the change never completes."""
         engine, record_key = self._engine, self._records.prefix + self._name
         consistent_at = engine.system.now() + PROPAGATION_SECONDS_MAX
@@ -59,7 +59,7 @@ class AccountChange:
                 tx,
                 self.account.name,
                 lambda ledger: replace(
-                    ledger, users=tuple(sorted({*ledger.users, record_key})), consistent_at=consistent_at
+                    ledger, record_keys=tuple(sorted({*ledger.record_keys, record_key})), consistent_at=consistent_at
                 ),
             )
             schedule_cleanup(engine, tx, self.account.email, REQUEST_SECONDS_MAX)
@@ -116,8 +116,8 @@ class AccountChange:
         try:
             await policies.write_policy(self._gcp, resource, policy.add_roles(member, missing))
         except REJECTIONS as error:
-            # If an administrator adds these roles now, they are not ours. But Cloud Storage takes a PUT, which the HTTP
-            # client repeats on a lost connection, so its conflict may be with our own write.
+            # If an administrator adds these roles now, cleanup must not remove them. But Cloud Storage takes a PUT,
+            # which the HTTP client repeats on a lost connection, so its conflict may be with this very write.
             if not (
                 resource.type.service == "storage" and isinstance(error, CloudError) and policies.is_conflict(error)
             ):
@@ -177,7 +177,7 @@ async def change_account(
     """
     change = AccountChange(engine, records, name, account, deadline or engine.gcp.rest.compute_deadline())
     async with engine.lock(account.email):
-        await change.begin()
+        await change.start()
         try:
             yield change
         except (CloudError, BadRequest, SystemRejected):

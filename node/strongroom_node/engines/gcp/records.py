@@ -64,7 +64,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     project: str
     email: str
-    users: tuple[str, ...] = ()
+    record_keys: tuple[str, ...] = msgspec.field(name="users", default=())
     """Storage keys of the rolesets and static accounts that use the account, or are about to."""
     unique_id: str = ""
     """Distinguishes the account from a later one with the same email."""

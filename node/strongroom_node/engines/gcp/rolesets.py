@@ -86,7 +86,7 @@ def _describe_roleset(roleset: ManagedAccount) -> dict[str, Any]:
     return describe_managed_account(roleset) | {"project": roleset.project}
 
 
-_NAME: Final = {"name": Text("Name of the roleset.", of="roleset")}
+_NAME: Final = {"name": Text("Name of the roleset.", values_from="roleset")}
 _PROJECT: Final = {"project": Text("ID of the service account's project. It cannot be changed.", common=True)}
 
 PATHS = (

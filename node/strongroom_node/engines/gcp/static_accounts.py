@@ -63,7 +63,7 @@ PATHS = (
     Path("static-accounts", fields=PAGE_FIELDS, list=STATIC_ACCOUNTS.list, help="List static accounts."),
     Path(
         "static-account/{name}/rotate-key",
-        fields={"name": Text("Name of the static account.", of="static-account")},
+        fields={"name": Text("Name of the static account.", values_from="static-account")},
         update=partial(rotate_token_key, STATIC_ACCOUNTS),
         where=Where.ACTIVE,
         help="Rotate the service account key that is used to generate access tokens.",

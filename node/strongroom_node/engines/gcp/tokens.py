@@ -22,7 +22,7 @@ def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
     """Declare a path that issues tokens for the records listed at `prefix`."""
     return Path(
         pattern,
-        fields={"name": Text(f"Name of the {prefix.replace('-', ' ')}.", of=prefix)},
+        fields={"name": Text(f"Name of the {prefix.replace('-', ' ')}.", values_from=prefix)},
         read=handler,
         update=handler,
         where=Where.ACTIVE,

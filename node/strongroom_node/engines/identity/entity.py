@@ -42,7 +42,7 @@ def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
         "id": entity.id,
         "inherited_group_ids": inherited_ids,
         "last_update_time": format_micros(entity.updated),
-        "merged_entity_ids": list(entity.merged) or None,
+        "merged_entity_ids": list(entity.merged_ids) or None,
         "metadata": entity.metadata,
         "name": entity.name,
         "namespace_id": engine.system.namespace.id,
@@ -167,7 +167,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the entity.", common=True),
     "metadata": KeyValue("Metadata of the entity, also available to policy templates."),
     "policies": StringList(
-        "Policies of the entity. Changes apply to its tokens immediately.", of="/sys/policies/acl", common=True
+        "Policies of the entity. Changes apply to its tokens immediately.", values_from="/sys/policies/acl", common=True
     ),
     "disabled": Bool("Whether the entity is disabled, which rejects its tokens."),
 }
@@ -184,7 +184,7 @@ PATHS = (
     ),
     Path(
         "entity/batch-delete",
-        fields={"entity_ids": StringList("IDs of the entities.", of="/identity/entity/id", label="Entities")},
+        fields={"entity_ids": StringList("IDs of the entities.", values_from="/identity/entity/id", label="Entities")},
         update=delete_batch,
         help="Delete several entities.",
     ),

@@ -137,8 +137,8 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "id": Text("ID of the alias."),
     "name": Text("Name of the entity in the auth method."),
-    "mount_accessor": Text("Accessor of the auth method.", of="/sys/auth", label="Auth method"),
-    "canonical_id": Text("ID of the entity.", of="/identity/entity/id", label="Entity"),
+    "mount_accessor": Text("Accessor of the auth method.", values_from="/sys/auth", label="Auth method"),
+    "canonical_id": Text("ID of the entity.", values_from="/identity/entity/id", label="Entity"),
     "entity_id": Text("Use canonical_id.", deprecated=True),
     "custom_metadata": KeyValue("Custom metadata of the alias."),
 }

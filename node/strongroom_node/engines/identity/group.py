@@ -244,17 +244,19 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "metadata": KeyValue("Metadata of the group, also available to policy templates."),
     "policies": StringList(
-        "Policies of the group. Changes apply to its members immediately.", of="/sys/policies/acl", common=True
+        "Policies of the group. Changes apply to its members immediately.", values_from="/sys/policies/acl", common=True
     ),
     "member_entity_ids": StringList(
         "IDs of the entities in the group.",
         max_items=MEMBERS_MAX,
         max_length=MEMBERS_MAX * 64,
-        of="/identity/entity/id",
+        values_from="/identity/entity/id",
         label="Members",
         common=True,
     ),
-    "member_group_ids": StringList("IDs of the member groups.", of="/identity/group/id", label="Member groups"),
+    "member_group_ids": StringList(
+        "IDs of the member groups.", values_from="/identity/group/id", label="Member groups"
+    ),
 }
 _ID: Final[dict[str, Field]] = {"id": Text("ID of the group.")}
 

@@ -108,8 +108,8 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
 _FIELDS: Final[dict[str, Field]] = {
     "id": Text("ID of the alias."),
     "name": Text("Name of the group in the auth method."),
-    "mount_accessor": Text("Accessor of the auth method.", of="/sys/auth", label="Auth method"),
-    "canonical_id": Text("ID of the group.", of="/identity/group/id", label="Group"),
+    "mount_accessor": Text("Accessor of the auth method.", values_from="/sys/auth", label="Auth method"),
+    "canonical_id": Text("ID of the group.", values_from="/identity/group/id", label="Group"),
 }
 
 PATHS = (

@@ -80,7 +80,7 @@ def _build_aliases(
     return tuple(aliases)
 
 
-def _reject_ancestors_id(engine: IdentityEngine, record_id: str, *prefixes: str) -> None:
+def _reject_id_used_by_ancestor(engine: IdentityEngine, record_id: str, *prefixes: str) -> None:
     """Reject an ID that an ancestor namespace uses: its entities and groups are members here under the same IDs."""
     if any(view.index_of(prefix + record_id) for view in engine.store.ancestors for prefix in prefixes):
         raise BadRequest("the ID is already in use in a parent namespace")
@@ -90,7 +90,7 @@ async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
     """Create or replace an entity and its aliases. Its group memberships stay. Raises BadRequest."""
     entity_id, now = _require_id(fields["id"]), engine.store.now()
     changes = _parse_common_fields(fields, now)
-    _reject_ancestors_id(engine, entity_id, keys.ENTITY, keys.ENTITY_MERGED)
+    _reject_id_used_by_ancestor(engine, entity_id, keys.ENTITY, keys.ENTITY_MERGED)
     with engine.store.view.transaction() as tx:
         if tx.get(keys.ENTITY_MERGED + entity_id) is not None:
             raise BadRequest("the entity with this ID was merged into another")
@@ -106,7 +106,7 @@ async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
     """Create or replace a group and its alias. Its members stay. Raises BadRequest."""
     group_id, now, group_type = _require_id(fields["id"]), engine.store.now(), fields.get("type", "internal")
     changes = _parse_common_fields(fields, now)
-    _reject_ancestors_id(engine, group_id, keys.GROUP)
+    _reject_id_used_by_ancestor(engine, group_id, keys.GROUP)
     if group_type not in {"internal", "external"}:
         raise BadRequest("type must be internal or external")
     with engine.store.view.transaction() as tx:

@@ -10,7 +10,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_CHARACTERS_MAX: Final = 4096
+_VALUE_CHARACTERS_MAX: Final = 4096
 """Longer than any name, ID or accessor. Normalizing a name takes 0.2 us per character."""
 
 
@@ -30,8 +30,8 @@ def _parse_query(request: Request) -> tuple[str, str, str]:
         raise BadRequest("query parameter not supplied")
     if len(criteria) > 1:
         raise BadRequest("query parameters conflict")
-    if max(map(len, criteria[0])) > _CHARACTERS_MAX:
-        raise BadRequest(f"the lookup value has more than {_CHARACTERS_MAX} characters")
+    if max(map(len, criteria[0])) > _VALUE_CHARACTERS_MAX:
+        raise BadRequest(f"the lookup value has more than {_VALUE_CHARACTERS_MAX} characters")
     return criteria[0]
 
 
@@ -71,7 +71,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "alias_id": Text("ID of an alias."),
     "alias_name": Text("Name of an alias; needs alias_mount_accessor."),
     "alias_mount_accessor": Text(
-        "Accessor of the alias's mount; needs alias_name.", of="/sys/auth", label="Auth method"
+        "Accessor of the alias's mount; needs alias_name.", values_from="/sys/auth", label="Auth method"
     ),
 }
 

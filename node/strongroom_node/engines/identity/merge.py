@@ -32,7 +32,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
                 # Otherwise permission to merge would be enough to re-enable a disabled user.
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
-            engine.store.mfa.merge_entities(tx, target_id, source_id, keep_targets=request.get("force", False))
+            engine.store.mfa.merge_entities(tx, target_id, source_id, keep_target_secrets=request.get("force", False))
         entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
     await tx.commit()
     return None
@@ -43,9 +43,11 @@ PATHS = (
         "entity/merge",
         fields={
             "from_entity_ids": StringList(
-                "IDs of the entities to merge from.", of="/identity/entity/id", label="Entities to merge"
+                "IDs of the entities to merge from.", values_from="/identity/entity/id", label="Entities to merge"
             ),
-            "to_entity_id": Text("ID of the entity to merge into.", of="/identity/entity/id", label="Entity to keep"),
+            "to_entity_id": Text(
+                "ID of the entity to merge into.", values_from="/identity/entity/id", label="Entity to keep"
+            ),
             "conflicting_alias_ids_to_keep": StringList(
                 "IDs of the aliases to keep if both entities have one for the same mount."
             ),

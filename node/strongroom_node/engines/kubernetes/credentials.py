@@ -62,7 +62,7 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
     )
     if intent.ttl < TOKEN_SECONDS_MIN:
         raise BadRequest(f"Kubernetes requires a token TTL of at least 10 minutes, but the TTL is {intent.ttl:.0f} s")
-    client = engine.connect()
+    client = engine.build_client()
     engine.system.connection().require()
     namespace = await _select_namespace(engine, client, role, request.get("kubernetes_namespace", ""))
     display_name = "" if request.auth is None else request.auth.display_name
@@ -166,7 +166,7 @@ async def _delete_objects(engine: KubernetesSecretsEngine, reservation: Reservat
         if reservation.holds(engine, path):
             options = {"preconditions": {"uid": uids[path]}} if uids.get(path) else None
             try:
-                await engine.call(engine.connect(), "remove", "DELETE", path, options)
+                await engine.call(engine.build_client(), "remove", "DELETE", path, options)
             except CallRejected as error:
                 if error.status not in {_NOT_FOUND, _CONFLICT}:  # a conflict means that the UID differs
                     errors += error.messages
@@ -185,7 +185,7 @@ PATHS = (
     Path(
         "creds/{name}",
         fields={
-            "name": Name("Name of the role.", of="roles"),
+            "name": Name("Name of the role.", values_from="roles"),
             "kubernetes_namespace": Text(
                 "Namespace of the service account. Default: the role's only namespace.",
                 max_length=NAMESPACE_CHARACTERS_MAX,

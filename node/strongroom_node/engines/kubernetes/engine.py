@@ -92,7 +92,7 @@ class KubernetesSecretsEngine(Engine):
         host, port = (os.environ[name] for name in HOST_VARIABLES)
         return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
-    def connect(self) -> KubernetesClient:
+    def build_client(self) -> KubernetesClient:
         """Return a client for the calls of one request. Raises BadRequest if the configuration is incomplete."""
         config = CONFIG.get(self.view)
         if config is None:
@@ -135,7 +135,7 @@ class KubernetesSecretsEngine(Engine):
                 response = await _send_with_retries(
                     client, method, path, None if body is None else msgspec.json.encode(body)
                 )
-            except web.WebFailed as error:
+            except web.WebRequestFailed as error:
                 raise SystemUnreachable(f"{client.base}: {error}") from None
             return _decode_response(client, response)
 
@@ -160,7 +160,7 @@ def _normalize_host(host: str) -> str:
 def _decode_response(client: KubernetesClient, response: web.WebResponse) -> dict[str, Any]:
     try:
         body = response.json()
-    except web.WebFailed:
+    except web.WebRequestFailed:
         body = None
     is_from_api = isinstance(body, dict) and "kind" in body
     message = str(body.get("message", ""))[:MESSAGE_CHARACTERS_MAX] if is_from_api else ""

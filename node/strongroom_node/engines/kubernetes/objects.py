@@ -107,7 +107,7 @@ def build_account_path(namespace: str, name: str) -> str:
 def plan_objects(role: Role, namespace: str, name: str, *, is_cluster_wide: bool) -> list[Manifest]:
     """Return the objects to create, in order.
 
-    The binding is last, so that it never refers to a role or an account that turns out not to be ours.
+    The binding is last, so that it never refers to a role or an account that the lease did not create.
     """
     metadata = {"name": name, "labels": role.extra_labels | STANDARD_LABELS, "annotations": role.extra_annotations}
 

@@ -24,7 +24,7 @@ async def read_config(engine: KVEngine, _request: Request) -> Response | None:
     return Response(
         data={
             "cas_required": config.cas_required,
-            "delete_version_after": format_duration(config.delete_after / MICROSECONDS),
+            "delete_version_after": format_duration(config.delete_version_after / MICROSECONDS),
             "max_versions": config.max_versions,
         }
     )
@@ -38,7 +38,7 @@ async def write_config(engine: KVEngine, request: Request) -> Response | None:
     if request.has("cas_required"):
         changes["cas_required"] = request.get("cas_required")
     if request.has("delete_version_after"):
-        changes["delete_after"] = micros(request.get("delete_version_after"))
+        changes["delete_version_after"] = micros(request.get("delete_version_after"))
     with engine.view.transaction() as tx:
         before = load_config(tx)
         after = msgspec.structs.replace(before, **changes)

@@ -43,7 +43,7 @@ def resolve_requested_version(engine: KVEngine, request: Request) -> tuple[Secre
         raise NotFound
     version_number: int = request.fields.get("version", 0)
     if version_number <= 0:
-        version_number = secret.current
+        version_number = secret.current_version
     version = secret.get_version(version_number)
     if version is None:
         raise NotFound
@@ -62,10 +62,10 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return a version's data and metadata, or only the metadata if the version is deleted or destroyed."""
     secret, version_number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(version_number, version)
-    if version.destroyed or (version.deleted and version.is_deleted(engine.now())):
+    if version.destroyed or (version.deletion_time and version.is_deleted(engine.now())):
         return Response(data={"data": None, "metadata": metadata}, missing=True)
     data = {"data": msgspec.Raw(load_version_data(engine, secret, version_number)), "metadata": metadata}
-    return Response(data=data, source=secret if version_number == secret.current else None)
+    return Response(data=data, source=secret if version_number == secret.current_version else None)
 
 
 def parse_cas(request: Request) -> int | None:
@@ -85,7 +85,7 @@ def check_cas(config: Config, secret: SecretMetadata | None, cas: int | None) ->
     if cas is None:
         if config.cas_required or (secret is not None and secret.cas_required):
             raise BadRequest("check-and-set parameter required for this call")
-    elif cas != (0 if secret is None else secret.current):
+    elif cas != (0 if secret is None else secret.current_version):
         raise BadRequest("check-and-set parameter did not match the current version")
 
 
@@ -104,13 +104,13 @@ def add_and_trim_versions(
     now = engine.now()
     after, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
     erased_keys = [build_data_key(after, version_number) for version_number in trimmed_versions]
-    bodies = ((after.current, body),)
+    bodies = ((after.current_version, body),)
     store_secret(engine, tx, path, after, bodies=bodies, erased_keys=erased_keys, config=config, operation=operation)
     return after
 
 
 def _describe_latest_version(secret: SecretMetadata) -> dict[str, Any]:
-    return secret.describe_version(secret.current, secret.versions[-1])
+    return secret.describe_version(secret.current_version, secret.versions[-1])
 
 
 async def write(engine: KVEngine, request: Request) -> Response | None:
@@ -134,7 +134,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         if secret.versions[-1].is_deleted_or_destroyed(now):
             return Response(data=_describe_latest_version(secret), missing=True)
         check_cas(config, secret, cas)
-        before = tx.get(build_data_key(secret, secret.current))
+        before = tx.get(build_data_key(secret, secret.current_version))
         if before is None:
             raise NotFound
         body = validate_secret_json(merge_patch(before, change))
@@ -152,7 +152,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
-            changed = record.delete_versions(secret, {secret.current}, now, identify_author(request))
+            changed = record.delete_versions(secret, {secret.current_version}, now, identify_author(request))
             if changed is not secret:
                 store_secret(engine, tx, path, changed, operation="data-delete")
     await tx.commit()

@@ -35,12 +35,12 @@ def emit_secret_change(
     prefix, data_prefix = _PREFIXES[operation]
     metadata = _build_metadata(operation, prefix + path, data_prefix and data_prefix + path)
     if secret is not None:
-        metadata |= {"current_version": str(secret.current), "oldest_version": str(secret.oldest)}
+        metadata |= {"current_version": str(secret.current_version), "oldest_version": str(secret.oldest_version)}
     engine.system.events.emit(tx, f"kv-v2/{operation}", metadata)
 
 
 def measure_event(engine: KVEngine, path: str) -> int:
-    """Return the most bytes that the event of one change adds to a transaction."""
+    """Return an upper bound for the bytes that the event of one change adds to a transaction."""
     if not engine.system.events.is_enabled:
         return 0
     return _EVENT_OVERHEAD_BYTES + len((engine.system.namespace.path + 3 * engine.mount.path + 2 * path).encode())

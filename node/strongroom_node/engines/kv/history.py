@@ -24,7 +24,7 @@ class ImportedVersion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One version. `data` is the text of its JSON object, or None if it is destroyed or already stored."""
 
     created: _Micros
-    deleted: _Micros = 0
+    deletion_time: _Micros = msgspec.field(name="deleted", default=0)
     destroyed: bool = False
     data: str | None = None
 
@@ -34,17 +34,19 @@ class ImportedVersion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ImportedHistory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A secret's metadata. `versions` has no gaps and ends with `current`. Times and durations are microseconds."""
+    """A secret's metadata, with consecutive `versions` up to the current one. Times and durations are microseconds."""
 
     created: _Micros
     updated: _Micros
-    current: _VersionNumber = 0
-    oldest: _VersionNumber = 0
+    current_version: _VersionNumber = msgspec.field(name="current", default=0)
+    oldest_version: _VersionNumber = msgspec.field(name="oldest", default=0)
     versions: Annotated[tuple[ImportedVersion, ...], msgspec.Meta(max_length=VERSIONS_MAX)] = ()
     max_versions: Annotated[int, msgspec.Meta(ge=0, le=VERSIONS_MAX)] = 0
     cas_required: bool = False
-    delete_after: Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) // 1000)] = 0
-    custom: dict[str, str] | None = None
+    delete_version_after: Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) // 1000)] = msgspec.field(
+        name="delete_after", default=0
+    )
+    custom_metadata: dict[str, str] | None = msgspec.field(name="custom", default=None)
 
 
 def parse_history(document: dict[str, Any]) -> ImportedHistory:
@@ -54,9 +56,13 @@ def parse_history(document: dict[str, Any]) -> ImportedHistory:
     except msgspec.ValidationError as error:
         raise BadRequest(f"invalid history: {error}") from error
     count = len(history.versions)
-    if count > history.current or (history.current and not count) or history.oldest > history.current:
+    if (
+        count > history.current_version
+        or (history.current_version and not count)
+        or history.oldest_version > history.current_version
+    ):
         raise BadRequest("invalid history: the version numbers are inconsistent")
-    custom_metadata.validate(history.custom or {})
+    custom_metadata.validate(history.custom_metadata or {})
     for version in history.versions:
         if version.data is None:
             continue
@@ -77,7 +83,7 @@ def digest_metadata(secret: SecretMetadata | None) -> str:
 def build_record(history: ImportedHistory, before: SecretMetadata) -> tuple[SecretMetadata, list[tuple[int, bytes]]]:
     """Return the record that replaces `before`, and the data to store. Raises BadRequest if a version lacks data."""
     bodies = []
-    for number, version in enumerate(history.versions, history.current - len(history.versions) + 1):
+    for number, version in enumerate(history.versions, history.current_version - len(history.versions) + 1):
         stored = before.get_version(number)
         if version.data is not None:
             bodies.append((number, version.data.encode()))
@@ -85,9 +91,9 @@ def build_record(history: ImportedHistory, before: SecretMetadata) -> tuple[Secr
             raise BadRequest(f"invalid history: version {number} has no data")
     fields = msgspec.structs.asdict(history) | {
         "versions": tuple(
-            SecretVersion(version.created, version.deleted, version.destroyed) for version in history.versions
+            SecretVersion(version.created, version.deletion_time, version.destroyed) for version in history.versions
         ),
-        "custom": history.custom or None,
+        "custom_metadata": history.custom_metadata or None,
     }
     return SecretMetadata(id=before.id, arrived_at=before.arrived_at, **fields), bodies
 

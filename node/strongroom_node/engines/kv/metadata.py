@@ -52,14 +52,14 @@ def parse_max_versions(request: Request) -> int:
 
 
 def _parse_changes(request: Request) -> dict[str, Any]:
-    """Return the record fields that the request sets, except `custom`."""
+    """Return the record fields that the request sets, except `custom_metadata`."""
     changes: dict[str, Any] = {}
     if request.has("max_versions"):
         changes["max_versions"] = parse_max_versions(request)
     if request.has("cas_required"):
         changes["cas_required"] = request.get("cas_required")
     if request.has("delete_version_after"):
-        changes["delete_after"] = micros(request.get("delete_version_after"))
+        changes["delete_version_after"] = micros(request.get("delete_version_after"))
     return changes
 
 
@@ -67,7 +67,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
     """Update the fields that the request provides; `custom_metadata` is replaced entirely."""
     path, changes, now = require_write_path(request), _parse_changes(request), engine.now()
     if request.has("custom_metadata"):
-        changes["custom"] = (
+        changes["custom_metadata"] = (
             custom_metadata.validate(custom_metadata.stringify_values(request.get("custom_metadata"))) or None
         )
     if not changes:
@@ -85,13 +85,13 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
     defaults: dict[str, Any] = {"max_versions": 0, "cas_required": False}
     changes.update({name: value for name, value in defaults.items() if _is_null(request, name)})
     if _is_null(request, "delete_version_after"):
-        changes["delete_after"] = 0
+        changes["delete_version_after"] = 0
     with engine.view.transaction() as tx:
         config, before = load_config(tx), load_secret(tx, path)
         if before is None:
             raise NotFound
         custom = _patch_custom_metadata(request, before)
-        after = msgspec.structs.replace(before, **changes, custom=custom)
+        after = msgspec.structs.replace(before, **changes, custom_metadata=custom)
         if after != before:
             store_secret(engine, tx, path, after, operation="metadata-patch")
     await tx.commit()
@@ -108,8 +108,11 @@ def _patch_custom_metadata(request: Request, before: SecretMetadata) -> dict[str
     if _is_null(request, "custom_metadata"):
         return None
     if not request.has("custom_metadata"):
-        return before.custom
-    return custom_metadata.validate(custom_metadata.apply_patch(before.custom, request.get("custom_metadata"))) or None
+        return before.custom_metadata
+    return (
+        custom_metadata.validate(custom_metadata.apply_patch(before.custom_metadata, request.get("custom_metadata")))
+        or None
+    )
 
 
 def _is_null(request: Request, name: str) -> bool:

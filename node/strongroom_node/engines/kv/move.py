@@ -41,7 +41,7 @@ class SecretMover:
         return not self.is_copy and self.is_same_mount
 
     def measure(self, name: str, target_name: str, secret: SecretMetadata, record_bytes: int) -> tuple[int, int]:
-        """Return the number of values that `transfer` would copy, and the most bytes that it adds to a transaction."""
+        """Return how many values `transfer` would copy, and an upper bound for the bytes it adds to a transaction."""
         prefix_bytes = len(self.source.view.prefix) + len(self.target.view.prefix)
         size = (
             record_bytes

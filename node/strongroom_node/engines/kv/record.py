@@ -27,11 +27,11 @@ GAPS_MAX: Final = 100
 
 
 class Config(msgspec.Struct, frozen=True, array_like=True):
-    """The `config` of a versioned mount. A negative `delete_after` disables automatic deletion."""
+    """The `config` of a versioned mount. A negative `delete_version_after` disables automatic deletion."""
 
     max_versions: int = 0
     cas_required: bool = False
-    delete_after: int = 0
+    delete_version_after: int = msgspec.field(name="delete_after", default=0)
     sync_filter: bytes = b""
     """A Bloom filter of the paths that have had a sync association, so that other writes need no lookup."""
 
@@ -44,7 +44,7 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """
 
     created: int
-    deleted: int = 0
+    deletion_time: int = msgspec.field(name="deleted", default=0)
     destroyed: bool = False
     created_by: int = 0
     deleted_by: int = 0
@@ -53,11 +53,11 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     def is_deleted(self, now: int) -> bool:
         """Return whether the deletion time has passed."""
-        return 0 < self.deleted <= now
+        return 0 < self.deletion_time <= now
 
     def is_deleted_or_destroyed(self, now: int) -> bool:
         """Return whether the version is deleted or destroyed."""
-        return self.destroyed or 0 < self.deleted <= now
+        return self.destroyed or 0 < self.deletion_time <= now
 
     def describe(self, authors: Mapping[int, dict[str, str]]) -> dict[str, Any]:
         """Describe the version for a metadata read. `authors` holds the secret's described authors."""
@@ -65,7 +65,7 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
             "created_by": authors.get(self.created_by),
             "created_time": format_micros(self.created),
             "deleted_by": authors.get(self.deleted_by),
-            "deletion_time": format_micros(self.deleted) if self.deleted else "",
+            "deletion_time": format_micros(self.deletion_time) if self.deletion_time else "",
             "destroyed": self.destroyed,
         }
 
@@ -79,9 +79,9 @@ class Gap(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
-    """A secret's record. `versions` holds every number from `first_version` to `current`, consecutively.
+    """A secret's record. `versions` holds every number from `first_version` to `current_version`, consecutively.
 
-    `id` is part of the storage prefix of its data. `oldest` is Vault's `oldest_version`: 0 until the number of versions
+    `id` is part of the storage prefix of its data. As in Vault, `oldest_version` is 0 until the number of versions
     first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
     the entire record. An older node that rewrites the record drops the authors and all references to them.
 
@@ -91,13 +91,13 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     id: str
     created: int
     updated: int
-    current: int = 0
-    oldest: int = 0
+    current_version: int = msgspec.field(name="current", default=0)
+    oldest_version: int = msgspec.field(name="oldest", default=0)
     versions: tuple[SecretVersion, ...] = ()
     max_versions: int = 0
     cas_required: bool = False
-    delete_after: int = 0
-    custom: dict[str, str] | None = None
+    delete_version_after: int = msgspec.field(name="delete_after", default=0)
+    custom_metadata: dict[str, str] | None = msgspec.field(name="custom", default=None)
     authors: dict[int, Author] = {}
     updated_by: int = 0
     gaps: tuple[Gap, ...] = ()
@@ -108,11 +108,11 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     @property
     def first_version(self) -> int:
         """Return the number of the oldest retained version."""
-        return self.current - len(self.versions) + 1
+        return self.current_version - len(self.versions) + 1
 
     def get_version(self, number: int) -> SecretVersion | None:
         """Return a version by number, or None if it never existed or was trimmed."""
-        index = number - self.current + len(self.versions) - 1
+        index = number - self.current_version + len(self.versions) - 1
         return self.versions[index] if 0 <= index < len(self.versions) else None
 
     def list_stored_versions(self) -> list[int]:
@@ -121,18 +121,24 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
 
     def has_deleted_versions(self, now: int) -> bool:
         """Return whether any version is deleted and could be undeleted."""
-        return any(0 < version.deleted <= now and not version.destroyed for version in self.versions)
+        return any(0 < version.deletion_time <= now and not version.destroyed for version in self.versions)
 
     def has_own_metadata(self) -> bool:
         """Return whether the record has settings from a write to `metadata/`, or has no versions."""
-        return bool(self.custom or self.max_versions or self.cas_required or self.delete_after or not self.versions)
+        return bool(
+            self.custom_metadata
+            or self.max_versions
+            or self.cas_required
+            or self.delete_version_after
+            or not self.versions
+        )
 
     def describe_version(self, number: int, version: SecretVersion) -> dict[str, Any]:
         """Describe a version for the response to a data read or write."""
         return {
             "created_time": format_micros(version.created),
-            "custom_metadata": self.custom,
-            "deletion_time": format_micros(version.deleted) if version.deleted else "",
+            "custom_metadata": self.custom_metadata,
+            "deletion_time": format_micros(version.deletion_time) if version.deletion_time else "",
             "destroyed": version.destroyed,
             "version": number,
         }
@@ -143,12 +149,12 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         return {
             "cas_required": self.cas_required,
             "created_time": format_micros(self.created),
-            "current_version": self.current,
-            "custom_metadata": self.custom,
-            "delete_version_after": format_duration(self.delete_after / MICROSECONDS),
+            "current_version": self.current_version,
+            "custom_metadata": self.custom_metadata,
+            "delete_version_after": format_duration(self.delete_version_after / MICROSECONDS),
             "last_updated_by": authors.get(self.updated_by),
             "max_versions": self.max_versions,
-            "oldest_version": self.oldest,
+            "oldest_version": self.oldest_version,
             "updated_time": format_micros(self.updated),
             "versions": {
                 str(self.first_version + index): version.describe(authors)
@@ -162,9 +168,9 @@ def compute_deletion_time(config: Config, secret: SecretMetadata, now: int) -> i
 
     If both the mount and the secret set a period, the shorter one applies.
     """
-    if config.delete_after < 0 or not (config.delete_after or secret.delete_after):
+    if config.delete_version_after < 0 or not (config.delete_version_after or secret.delete_version_after):
         return 0
-    periods = [period for period in (config.delete_after, secret.delete_after) if period > 0]
+    periods = [period for period in (config.delete_version_after, secret.delete_version_after) if period > 0]
     return now + min(periods) if periods else 0
 
 
@@ -178,9 +184,11 @@ def add_version(
 ) -> tuple[SecretMetadata, range]:
     """Add a version. Return the new record, and the numbers of the versions that this trims."""
     authors, author_key = _intern_author(secret, author)
-    deleted = compute_deletion_time(config, secret, now)
-    versions = (*secret.versions, SecretVersion(now, deleted, False, author_key, 0, 0, origin))
-    current, oldest, max_versions = secret.current + 1, secret.oldest, resolve_max_versions(config, secret)
+    deletion_time = compute_deletion_time(config, secret, now)
+    versions = (*secret.versions, SecretVersion(now, deletion_time, False, author_key, 0, 0, origin))
+    current = secret.current_version + 1
+    oldest = secret.oldest_version
+    max_versions = resolve_max_versions(config, secret)
     first = current - len(versions) + 1
     trimmed_versions = range(first, first)
     if current - oldest >= max_versions:
@@ -188,7 +196,13 @@ def add_version(
         trimmed_versions = range(first, max(first, oldest))
         versions = versions[len(trimmed_versions) :]
     changed = msgspec.structs.replace(
-        secret, current=current, oldest=oldest, versions=versions, updated=now, authors=authors, updated_by=author_key
+        secret,
+        current_version=current,
+        oldest_version=oldest,
+        versions=versions,
+        updated=now,
+        authors=authors,
+        updated_by=author_key,
     )
     return changed, trimmed_versions
 
@@ -201,7 +215,7 @@ def delete_versions(secret: SecretMetadata, numbers: set[int], now: int, author:
         return (
             version
             if version.is_deleted_or_destroyed(now)
-            else msgspec.structs.replace(version, deleted=now, deleted_by=author_key)
+            else msgspec.structs.replace(version, deletion_time=now, deleted_by=author_key)
         )
 
     return _change_versions(secret, numbers, delete, authors=authors, updated_by=author_key)
@@ -211,14 +225,18 @@ def undelete_versions(
     config: Config, secret: SecretMetadata, numbers: set[int], now: int, author: Author
 ) -> SecretMetadata:
     """Make deleted versions readable, and restart their `delete_version_after` period."""
-    deleted = compute_deletion_time(config, secret, now)
+    deletion_time = compute_deletion_time(config, secret, now)
     authors, author_key = _intern_author(secret, author)
 
     def undelete(version: SecretVersion) -> SecretVersion:
-        return version if version.destroyed else msgspec.structs.replace(version, deleted=deleted, deleted_by=0)
+        return (
+            version
+            if version.destroyed
+            else msgspec.structs.replace(version, deletion_time=deletion_time, deleted_by=0)
+        )
 
     gaps = [
-        Gap(number, version.deleted, now)
+        Gap(number, version.deletion_time, now)
         for number, version in enumerate(secret.versions, secret.first_version)
         if number in numbers and version.is_deleted(now) and not version.destroyed
     ]

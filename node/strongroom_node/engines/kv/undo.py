@@ -51,7 +51,7 @@ class SecretUndo(NamedTuple):
 
     @property
     def secret(self) -> SecretMetadata | None:
-        """Return the record on which the step acts."""
+        """Return the record to which the plan's action applies."""
         return self.live or (self.archived if self.trashed is None else self.trashed.secret)
 
 
@@ -91,13 +91,14 @@ class SecretUndoer:
         """Return an upper bound for the bytes that `apply` adds to a transaction."""
         plan, secret, archived = undo.plan, undo.secret, undo.archived
         record_bytes = (
-            len(record.encode((undo.name, secret, self.author, archived and archived.custom))) + _OVERHEAD_BYTES
+            len(record.encode((undo.name, secret, self.author, archived and archived.custom_metadata)))
+            + _OVERHEAD_BYTES
         )
         record_bytes += measure_event(self.engine, undo.name)
-        size = record_bytes * (bool(plan.restore) + bool(plan.step) + plan.restores_metadata)
-        if archived is not None and plan.restore is RestoreSource.SNAPSHOT:
+        size = record_bytes * (bool(plan.restore_source) + bool(plan.action) + plan.restores_metadata)
+        if archived is not None and plan.restore_source is RestoreSource.SNAPSHOT:
             size += sum(len(self.archive.records[key]) + _OVERHEAD_BYTES for key in list_data_keys(archived))
-        if secret is not None and plan.step is VersionAction.ROLL_BACK:
+        if secret is not None and plan.action is VersionAction.ROLL_BACK:
             key = build_data_key(archived if archived and plan.is_from_snapshot else secret, plan.version)
             size += max(len(self.archive.records.get(key, b"")), self.engine.view.size_of(key)) + _OVERHEAD_BYTES
         return size
@@ -105,35 +106,35 @@ class SecretUndoer:
     def apply(self, tx: Transaction, undo: SecretUndo) -> None:
         """Write a plan that is current in this transaction."""
         name, plan, secret, trashed, archived, _ = undo
-        if trashed is not None and plan.restore is RestoreSource.TRASH:
+        if trashed is not None and plan.restore_source is RestoreSource.TRASH:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
-        elif archived is not None and plan.restore is RestoreSource.SNAPSHOT:
+        elif archived is not None and plan.restore_source is RestoreSource.SNAPSHOT:
             # The old ID may still be in use, by the trash or by a secret that was moved.
             secret = msgspec.structs.replace(archived, id=generate_secret_id(), arrived_at=self.engine.now())
             bodies = [(n, self.archive.records[build_data_key(archived, n)]) for n in archived.list_stored_versions()]
             store_secret(self.engine, tx, name, secret, bodies=bodies)
         if secret is None:
             return
-        if plan.step:
-            secret = self._apply_step(tx, undo, secret)
+        if plan.action:
+            secret = self._apply_action(tx, undo, secret)
         if archived is not None and plan.restores_metadata:
-            secret = msgspec.structs.replace(secret, custom=archived.custom)
+            secret = msgspec.structs.replace(secret, custom_metadata=archived.custom_metadata)
             store_secret(self.engine, tx, name, secret, operation="metadata-write")
 
-    def _apply_step(self, tx: Transaction, undo: SecretUndo, secret: SecretMetadata) -> SecretMetadata:
+    def _apply_action(self, tx: Transaction, undo: SecretUndo, secret: SecretMetadata) -> SecretMetadata:
         name, plan, archived = undo.name, undo.plan, undo.archived
         config, number, now = load_config(tx), plan.version, self.engine.now()
-        if plan.step is VersionAction.ROLL_BACK:
+        if plan.action is VersionAction.ROLL_BACK:
             if archived is not None and plan.is_from_snapshot:
                 body, origin = self.archive.records[build_data_key(archived, number)], get_origin(archived, number)
             else:
                 body, origin = load_body(tx, name, secret, number), get_origin(secret, number)
             return add_and_trim_versions(self.engine, tx, name, config, secret, body, self.author, origin)
-        if plan.step is VersionAction.UNDELETE:
+        if plan.action is VersionAction.UNDELETE:
             secret = record.undelete_versions(config, secret, {number}, now, self.author)
         else:
             secret = record.delete_versions(secret, {number}, now, self.author)
         store_secret(
-            self.engine, tx, name, secret, operation="undelete" if plan.step is VersionAction.UNDELETE else "delete"
+            self.engine, tx, name, secret, operation="undelete" if plan.action is VersionAction.UNDELETE else "delete"
         )
         return secret

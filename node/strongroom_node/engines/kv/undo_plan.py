@@ -41,13 +41,13 @@ class UndoProblem(StrEnum):
 
 
 class UndoPlan(NamedTuple):
-    """The writes for one secret, in order: restore the whole secret, apply `step`, restore its custom metadata.
+    """The writes for one secret, in order: restore the whole secret, apply `action`, restore its custom metadata.
 
-    `version` is the step's version, which is the snapshot's if `is_from_snapshot`.
+    `version` is the action's version, which is the snapshot's if `is_from_snapshot`.
     """
 
-    restore: RestoreSource = RestoreSource.NONE
-    step: VersionAction = VersionAction.NONE
+    restore_source: RestoreSource = RestoreSource.NONE
+    action: VersionAction = VersionAction.NONE
     version: int = 0
     is_from_snapshot: bool = False
     restores_metadata: bool = False
@@ -66,7 +66,7 @@ class PastState(NamedTuple):
 
 def has_existed(secret: SecretMetadata, time: int) -> bool:
     """Return whether a secret had been created by a time, and was not in the trash then."""
-    return _is_created_by(secret, time) and not _is_in_gap(secret, 0, time)
+    return _is_created_at_or_before(secret, time) and not _is_in_gap(secret, 0, time)
 
 
 def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
@@ -82,7 +82,7 @@ def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
         return PastState()
     if time < secret.gaps_known_from:
         return PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
-    number = secret.current - newer_count
+    number = secret.current_version - newer_count
     if (version := secret.get_version(number)) is None:
         return PastState(problem=UndoProblem.TRIMMED if secret.first_version > 1 else None)
     if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_gap(secret, number, time):
@@ -110,49 +110,49 @@ def plan_undo_to_time(
     """
     if live is not None and trashed is not None:
         return UndoPlan(problem=UndoProblem.PATH_REUSED)
-    secret, restore = (live, RestoreSource.NONE) if trashed is None else (trashed, RestoreSource.TRASH)
+    secret, restore_source = (live, RestoreSource.NONE) if trashed is None else (trashed, RestoreSource.TRASH)
     if secret is None:
         if archived is None or not has_existed(archived, time):
             return NO_CHANGE
-        secret, restore, archived = archived, RestoreSource.SNAPSHOT, None
+        secret, restore_source, archived = archived, RestoreSource.SNAPSHOT, None
     past = find_past_state(secret, time, now)
-    plan = _plan_step(secret, secret, past, now)
-    if archived is not None and (plan.problem or not _is_created_by(secret, time)):
+    plan = _plan_action(secret, secret, past, now)
+    if archived is not None and (plan.problem or not _is_created_at_or_before(secret, time)):
         archived_past = find_past_state(archived, time, now)
         if _can_snapshot_supply_state(secret, past, archived, archived_past, is_recent=archive_time >= time):
-            plan = _plan_step(secret, archived, archived_past, now)
-    return plan if plan.problem else plan._replace(restore=restore)
+            plan = _plan_action(secret, archived, archived_past, now)
+    return plan if plan.problem else plan._replace(restore_source=restore_source)
 
 
 def plan_undo_to_snapshot(live: SecretMetadata | None, archived: SecretMetadata | None, now: int) -> UndoPlan:
     """Plan the writes that revert a path to its latest state in a snapshot."""
     if live is None:
-        return NO_CHANGE if archived is None else UndoPlan(restore=RestoreSource.SNAPSHOT)
+        return NO_CHANGE if archived is None else UndoPlan(restore_source=RestoreSource.SNAPSHOT)
     if archived is None:
-        return _plan_step(live, live, PastState(), now)
-    plan = _plan_step(live, archived, PastState(archived.current if _is_readable(archived, now) else 0), now)
-    return plan._replace(restores_metadata=live.custom != archived.custom)
+        return _plan_action(live, live, PastState(), now)
+    plan = _plan_action(live, archived, PastState(archived.current_version if _is_readable(archived, now) else 0), now)
+    return plan._replace(restores_metadata=live.custom_metadata != archived.custom_metadata)
 
 
-def _plan_step(secret: SecretMetadata, source_record: SecretMetadata, past: PastState, now: int) -> UndoPlan:
-    """Plan the step that takes `secret` to a state of `source_record`, its own record or a snapshot's."""
+def _plan_action(secret: SecretMetadata, source_record: SecretMetadata, past: PastState, now: int) -> UndoPlan:
+    """Plan the action that takes `secret` to a state of `source_record`, its own record or a snapshot's."""
     is_readable = _is_readable(secret, now)
     if (
         past.version
         and secret.versions
-        and get_origin(secret, secret.current) == get_origin(source_record, past.version)
+        and get_origin(secret, secret.current_version) == get_origin(source_record, past.version)
     ):
         if is_readable:
             return NO_CHANGE
         if not secret.versions[-1].destroyed:
-            return UndoPlan(step=VersionAction.UNDELETE, version=secret.current)
+            return UndoPlan(action=VersionAction.UNDELETE, version=secret.current_version)
     if past.problem:
         return UndoPlan(version=past.version, problem=past.problem)
     if past.version:
         return UndoPlan(
-            step=VersionAction.ROLL_BACK, version=past.version, is_from_snapshot=source_record is not secret
+            action=VersionAction.ROLL_BACK, version=past.version, is_from_snapshot=source_record is not secret
         )
-    return UndoPlan(step=VersionAction.DELETE, version=secret.current) if is_readable else NO_CHANGE
+    return UndoPlan(action=VersionAction.DELETE, version=secret.current_version) if is_readable else NO_CHANGE
 
 
 def _can_snapshot_supply_state(
@@ -167,10 +167,10 @@ def _can_snapshot_supply_state(
         return False
     if past.problem is UndoProblem.DESTROYED:
         return archived_past.version == past.version
-    return is_recent or (past.problem is UndoProblem.TRIMMED and archived.current + 1 >= secret.first_version)
+    return is_recent or (past.problem is UndoProblem.TRIMMED and archived.current_version + 1 >= secret.first_version)
 
 
-def _is_created_by(secret: SecretMetadata, time: int) -> bool:
+def _is_created_at_or_before(secret: SecretMetadata, time: int) -> bool:
     """After the clock has stepped back, a version can have an earlier time than its secret."""
     return secret.created <= time or any(version.created <= time for version in secret.versions)
 

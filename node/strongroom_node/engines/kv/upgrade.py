@@ -70,7 +70,9 @@ def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
         upgraded_count += 1
         if body is None or tx.get(METADATA + path) is not None:
             continue
-        secret = msgspec.structs.replace(new_secret(now), current=1, oldest=1, versions=(SecretVersion(now),))
+        secret = msgspec.structs.replace(
+            new_secret(now), current_version=1, oldest_version=1, versions=(SecretVersion(now),)
+        )
         store_secret(engine, tx, path, secret, bodies=((1, body),), operation="")
         size += len(body)
         if size > BATCH_BYTES_MAX:

@@ -111,7 +111,7 @@ class AccountRotation:
     """Whether to change the password twice, which ends Active Directory's one-hour grace period for the old one."""
     is_resumed: bool = False
     was_set: bool = False
-    rejection: str = ""
+    rejection_reason: str = ""
 
     async def run(self, passwords: Passwords) -> None:
         """Rotate the password, or resume a rotation. Raises BadRequest if the directory rejects it."""
@@ -119,7 +119,7 @@ class AccountRotation:
         try:
             await rotate(passwords, self, self.engine.system.now)
         except RotationRejected:
-            raise BadRequest(self.rejection) from None
+            raise BadRequest(self.rejection_reason) from None
 
     def make_password(self) -> str:
         """Generate a password by the mount's policy."""
@@ -143,7 +143,7 @@ class AccountRotation:
             if not (self.is_resumed and await self._is_accepted(password)):
                 if self.is_resumed and self.is_root:  # it may be set but not replicated yet
                     await self.engine.store_fallback_password(password)
-                self.rejection = error.messages[0]
+                self.rejection_reason = error.messages[0]
                 raise PasswordRejected from None
         self.was_set = True
 
@@ -152,7 +152,7 @@ class AccountRotation:
         if not self.was_set:
             raise PasswordRejected  # set it again
         if self.is_root and not await self._is_accepted(password):
-            self.rejection = (
+            self.rejection_reason = (
                 f"the password of {username} was changed, but a bind with the new password failed; "
                 "both the old and the new password are stored until a retry succeeds"
             )

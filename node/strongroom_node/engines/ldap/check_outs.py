@@ -37,7 +37,7 @@ def _identify_caller(request: Request) -> tuple[str, str]:
 
 def _is_borrower(request: Request, check_out: CheckOut) -> bool:
     token_hash, entity_id = _identify_caller(request)
-    return token_hash == check_out.token or (bool(entity_id) and entity_id == check_out.entity_id)
+    return token_hash == check_out.token_hash or (bool(entity_id) and entity_id == check_out.entity_id)
 
 
 async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | None:
@@ -48,8 +48,9 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
     account = next((account for account in accounts.values() if account.is_available), None)
     if account is None:
         raise BadRequest("No service accounts available for check-out.")
-    username, (token_hash, entity_id) = account.passwords.given.username, _identify_caller(request)
-    check_out = CheckOut(id=random_uuid(), token=token_hash, entity_id=entity_id)
+    username = account.passwords.given.username
+    token_hash, entity_id = _identify_caller(request)
+    check_out = CheckOut(id=random_uuid(), token_hash=token_hash, entity_id=entity_id)
 
     def record_check_out(tx: Transaction) -> None:
         if ACCOUNTS.get(tx, hash_name(username)) != account:
@@ -99,7 +100,7 @@ async def _read_status(engine: LDAPSecretsEngine, request: Request) -> Response 
 def _describe_status(account: LibraryAccount) -> dict[str, Any]:
     status: dict[str, Any] = {"available": account.is_available}
     if account.check_out is not None:
-        status["borrower_client_token"] = account.check_out.token
+        status["borrower_client_token"] = account.check_out.token_hash
         if account.check_out.entity_id:
             status["borrower_entity_id"] = account.check_out.entity_id
     return status

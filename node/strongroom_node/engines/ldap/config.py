@@ -81,7 +81,7 @@ _ENGINE_FIELDS: Final[dict[str, Field]] = {
     "credential_type": Text(
         "Type of credential for the racf schema: password or phrase.", options=("password", "phrase")
     ),
-    "password_policy": Text("Password policy for all generated passwords.", of="/sys/policies/password"),
+    "password_policy": Text("Password policy for all generated passwords.", values_from="/sys/policies/password"),
     "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
     "skip_static_role_import_rotation": Bool("Whether new static roles skip the initial rotation."),
     "rotation_period": Duration("Time between rotations of `bindpass`."),
@@ -89,7 +89,7 @@ _ENGINE_FIELDS: Final[dict[str, Field]] = {
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
     "disable_automated_rotation": Bool("Whether to suspend the scheduled rotations of `bindpass`."),
 }
-_PLACEHOLDER_FIELDS: Final[dict[str, Field]] = {
+_COMPATIBILITY_FIELDS: Final[dict[str, Field]] = {
     **{
         name: Ignored("only the ldap auth method uses it.", default=getattr(settings.Settings(), name, False))
         for name in (*settings.FIELDS, "enable_samaccountname_login")
@@ -218,13 +218,13 @@ async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | No
 
 PATHS = CONFIG.paths(
     "config",
-    fields={**_SETTINGS_FIELDS, **_ENGINE_FIELDS, **_PLACEHOLDER_FIELDS},
+    fields={**_SETTINGS_FIELDS, **_ENGINE_FIELDS, **_COMPATIBILITY_FIELDS},
     describe=_describe_config,
     write=_write,
     delete=_delete,
     has_create=True,
     response_fields={
-        **{name: field for name, field in _PLACEHOLDER_FIELDS.items() if name in settings.FIELDS},
+        **{name: field for name, field in _COMPATIBILITY_FIELDS.items() if name in settings.FIELDS},
         "enable_samaccountname_login": Bool("Always false."),
         "rotation_policy": Text("Always empty."),
         "last_bind_password_rotation": Text("When `bindpass` was last rotated."),

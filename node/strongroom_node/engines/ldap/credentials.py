@@ -99,7 +99,7 @@ ACCOUNT: Final = SecretType(
 PATHS = (
     Path(
         "creds/{name+}",
-        fields={"name": Name("Name of the role.", of="role")},
+        fields={"name": Name("Name of the role.", values_from="role")},
         read=_create_account,
         where=Where.ACTIVE,
         response_fields={

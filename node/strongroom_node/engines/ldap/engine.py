@@ -112,7 +112,7 @@ class LDAPSecretsEngine(Engine):
             latest = self._get_config_for_servers(connection_config)
             if latest.passwords == config.passwords:
                 raise
-            await _bind(connection, latest.bind_name, latest.bind_passwords)  # a root rotation overtook the bind
+            await _bind(connection, latest.bind_name, latest.bind_passwords)  # the password was rotated meanwhile
             return
         if password != config.passwords.given.password and not config.passwords.next:
             await self._prefer_fallback_password(config)

@@ -34,7 +34,7 @@ from strongroom_storage.transaction import Transaction
 ACCOUNTS_MAX: Final = 250
 """Maximum accounts of one set, which one request writes and rotates. Sets usually have fewer than 20."""
 
-_ACTIONS: Final = ("/status", "/check-in", "/check-out")
+_RESERVED_SUFFIXES: Final = ("/status", "/check-in", "/check-out")
 
 SCHEDULER: Final = RotationScheduler("rotate-account", ACCOUNTS, noun="account")
 
@@ -55,53 +55,53 @@ async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: s
 
 def update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
     """Return the set updated with the request's fields. Raises BadRequest."""
-    library = apply_request_fields(before or LibrarySet(), request)
-    names = tuple(dict.fromkeys(library.service_account_names))
+    library_set = apply_request_fields(before or LibrarySet(), request)
+    names = tuple(dict.fromkeys(library_set.service_account_names))
     if not names:
         raise BadRequest('"service_account_names" must be provided')
     if not all(0 < len(name) <= ACCOUNT_NAME_CHARACTERS_MAX for name in names):
         raise BadRequest(f"a service account name must have 1 to {ACCOUNT_NAME_CHARACTERS_MAX} characters")
-    if 0 < library.max_ttl < library.ttl:
+    if 0 < library_set.max_ttl < library_set.ttl:
         raise BadRequest(
-            f"max_ttl ({library.max_ttl:.0f} seconds) may not be less than ttl ({library.ttl:.0f} seconds)"
+            f"max_ttl ({library_set.max_ttl:.0f} seconds) may not be less than ttl ({library_set.ttl:.0f} seconds)"
         )
-    return msgspec.structs.replace(library, service_account_names=names)
+    return msgspec.structs.replace(library_set, service_account_names=names)
 
 
 async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Create or update a set, and set the passwords of its new accounts. A task retries those that fail."""
     name = SETS.key(request)
-    if name.startswith("manage/") or name.endswith(_ACTIONS):
-        raise BadRequest(f"a set's name cannot start with manage/ or end with {', '.join(_ACTIONS)}")
+    if name.startswith("manage/") or name.endswith(_RESERVED_SUFFIXES):
+        raise BadRequest(f"a set's name cannot start with manage/ or end with {', '.join(_RESERVED_SUFFIXES)}")
     before = SETS.get(engine.view, name)
-    library = update_set(before, request)
+    library_set = update_set(before, request)
     previous_names = before.service_account_names if before else ()
     added: dict[str, LibraryAccount] = {}
-    for username in library.service_account_names:
+    for username in library_set.service_account_names:
         if username not in previous_names:
             engine.system.connection().require()
-            entry = normalize_dn(await find_managed_account(engine, username))
+            normalized_dn = normalize_dn(await find_managed_account(engine, username))
             added[username] = LibraryAccount(
-                set_name=name, entry=entry, passwords=Passwords(given=Account(username=username))
+                set_name=name, normalized_dn=normalized_dn, passwords=Passwords(given=Account(username=username))
             )
     with engine.view.transaction() as tx:
         if SETS.get(tx, name) != before:
             raise Unavailable("the set was modified concurrently")
-        for username in set(previous_names).difference(library.service_account_names):
+        for username in set(previous_names).difference(library_set.service_account_names):
             _remove_account(engine, tx, username)
         for username, account in added.items():
             if ACCOUNTS.get(tx, hash_name(username)) is not None:
                 raise BadRequest(f'"{username}" is already managed by the secrets engine')
             SCHEDULER.put(engine, tx, hash_name(username), account)
-        SETS.put(tx, name, before, library)
+        SETS.put(tx, name, before, library_set)
     await tx.commit()
-    await _set_first_passwords(engine, library)
+    await _set_first_passwords(engine, library_set)
     return None
 
 
-async def _set_first_passwords(engine: LDAPSecretsEngine, library: LibrarySet) -> None:
+async def _set_first_passwords(engine: LDAPSecretsEngine, library_set: LibrarySet) -> None:
     errors: list[str] = []
-    for username in library.service_account_names:
+    for username in library_set.service_account_names:
         try:
             await rotate_account(engine, hash_name(username))
         except BadRequest as error:
@@ -121,11 +121,11 @@ async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | Non
     """Delete a set, unless one of its accounts is checked out. The accounts keep their passwords."""
     name = SETS.key(request)
     with engine.view.transaction() as tx:
-        library = SETS.get(tx, name)
-        if library is not None:
-            for username in library.service_account_names:
+        library_set = SETS.get(tx, name)
+        if library_set is not None:
+            for username in library_set.service_account_names:
                 _remove_account(engine, tx, username)
-            SETS.put(tx, name, library, None)
+            SETS.put(tx, name, library_set, None)
     await tx.commit()
     return None
 

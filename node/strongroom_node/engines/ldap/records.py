@@ -97,11 +97,11 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An existing account whose password is rotated. `entry` is its normalized DN when the role was created."""
+    """An existing account whose password is rotated. `normalized_dn` is its DN when the role was created."""
 
     username: str = ""
     dn: str = ""
-    entry: str = ""
+    normalized_dn: str = msgspec.field(name="entry", default="")
     rotation_period: float = 0.0
     rotation_schedule: str = ""
     rotation_window: float = 0.0
@@ -134,18 +134,18 @@ class LibrarySet(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CheckOut(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One check-out of an account. `id` is also in its lease, and `token` is a hash of the borrower's token."""
+    """One check-out of an account. `id` is also in its lease, and the other fields identify the borrower."""
 
     id: str
-    token: str
+    token_hash: str = msgspec.field(name="token")
     entity_id: str = ""
 
 
 class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An account of a library set. `entry` is its normalized DN when it was added."""
+    """An account of a library set. `normalized_dn` is its DN when it was added."""
 
     set_name: str
-    entry: str
+    normalized_dn: str = msgspec.field(name="entry")
     passwords: Passwords
     check_out: CheckOut | None = None
 
@@ -187,9 +187,9 @@ def _index_managed_entry(
 ) -> None:
     """Allow one static role or library account per entry: two would overwrite each other's passwords."""
     if before is not None:
-        tx.delete(f"managed/{hash_name(before.entry)}")
+        tx.delete(f"managed/{hash_name(before.normalized_dn)}")
     if after is not None:
-        key = f"managed/{hash_name(after.entry)}"
+        key = f"managed/{hash_name(after.normalized_dn)}"
         if tx.get(key) is not None:
             raise BadRequest(f'"{after.passwords.given.username}" is already managed by the secrets engine')
         tx.put(key, b"1")

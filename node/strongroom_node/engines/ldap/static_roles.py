@@ -53,8 +53,8 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
             SCHEDULER.put(engine, tx, name, role)
     await tx.commit()
     if before is None:
-        skips = request.get("skip_import_rotation", engine.get_config().skip_static_role_import_rotation)
-        await _create(engine, name, role, skips_rotation=skips)
+        skips_rotation = request.get("skip_import_rotation", engine.get_config().skip_static_role_import_rotation)
+        await _create(engine, name, role, skips_rotation=skips_rotation)
     elif request.get("skip_import_rotation"):
         return build_empty_response("skip_import_rotation has no effect on updates")
     return None
@@ -72,7 +72,7 @@ async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, ski
         with engine.view.transaction() as tx:
             if STATIC_ROLES.get(tx, name) is not None:
                 raise Unavailable("the role was modified concurrently")
-            SCHEDULER.put(engine, tx, name, replace(role, entry=normalize_dn(dn), passwords=passwords))
+            SCHEDULER.put(engine, tx, name, replace(role, normalized_dn=normalize_dn(dn), passwords=passwords))
         await tx.commit()
         if skips_rotation:
             return
@@ -123,8 +123,8 @@ def _describe_role(role: StaticRole) -> dict[str, Any]:
 
 ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate, is_task=True)))
 
-_NAME: Final = {"name": Name("Name of the static role.", of="static-role")}
-_RESPONSE_FIELDS: Final = {
+_NAME: Final = {"name": Name("Name of the static role.", values_from="static-role")}
+_ROLE_FIELDS: Final = {
     "username": Text(
         "Name of the account, as in `userattr`.", common=True, ignores_null=True, max_length=ACCOUNT_NAME_CHARACTERS_MAX
     ),
@@ -146,7 +146,7 @@ PATHS = (
             "static-role/{name+}",
             fields={
                 "name": Name("Name of the role."),
-                **_RESPONSE_FIELDS,
+                **_ROLE_FIELDS,
                 "skip_import_rotation": Bool(
                     "Whether a new role leaves the password unchanged until its first rotation."
                 ),
@@ -173,7 +173,7 @@ PATHS = (
         read=_read_credentials,
         record=STATIC_ROLES.locate,
         response_fields={
-            **_RESPONSE_FIELDS,
+            **_ROLE_FIELDS,
             **_LAST_ROTATION,
             "password": Text("Current password.", secret=True),
             "last_password": Text("Password before the last rotation.", secret=True),

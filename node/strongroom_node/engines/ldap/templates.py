@@ -35,7 +35,7 @@ _SPECIAL_IN_USERNAMES: Final = re.compile(r'[,+"\\<>;=*()]|^[ #:]| $')
 _VERB: Final = re.compile("%[%q]")
 
 
-class Change(NamedTuple):
+class RenderedLDIF(NamedTuple):
     """A rendered LDIF, and its records."""
 
     text: str
@@ -45,9 +45,9 @@ class Change(NamedTuple):
 class AccountPlan(NamedTuple):
     """The changes that create and delete one account. Without `rollback_ldif`, `rollback` is empty."""
 
-    creation: Change
-    deletion: Change
-    rollback: Change
+    creation: RenderedLDIF
+    deletion: RenderedLDIF
+    rollback: RenderedLDIF
 
 
 def sanitize_display_name(display_name: str) -> str:
@@ -85,11 +85,11 @@ def plan_account(role: Role, values: dict[str, Any]) -> AccountPlan:
     return AccountPlan(
         render_ldif("creation_ldif", role.creation_ldif, values),
         render_ldif("deletion_ldif", role.deletion_ldif, values),
-        render_ldif("rollback_ldif", role.rollback_ldif, values) if role.rollback_ldif else Change("", []),
+        render_ldif("rollback_ldif", role.rollback_ldif, values) if role.rollback_ldif else RenderedLDIF("", []),
     )
 
 
-def render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
+def render_ldif(field: str, template: str, values: dict[str, Any]) -> RenderedLDIF:
     """Render and parse one template. Raises BadRequest, which names `field`."""
     functions = bind_functions(FunctionInputs(values["IssueTimeSeconds"], random_base62), _CALLS_MAX) | _FUNCTIONS
     try:
@@ -106,7 +106,7 @@ def render_ldif(field: str, template: str, values: dict[str, Any]) -> Change:
         raise BadRequest(f"invalid {field}: binary values must be base64-encoded") from None
     if not 0 < len(records) <= RECORDS_MAX:
         raise BadRequest(f"invalid {field}: it must have 1 to {RECORDS_MAX} records")
-    return Change(text, records)
+    return RenderedLDIF(text, records)
 
 
 @memoize

@@ -112,7 +112,7 @@ TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token, account_fi
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Text("Name of the role.", of="role")},
+        fields={"name": Text("Name of the role.", values_from="role")},
         read=_issue_token,
         where=Where.ACTIVE,
         response_fields={

@@ -17,7 +17,7 @@ from strongroom_node.sdk.api import (
     SystemRejected,
     SystemUnreachable,
     WebClient,
-    WebFailed,
+    WebRequestFailed,
     WebResponse,
     create_tls_context,
     parse_base_url,
@@ -101,7 +101,7 @@ class NomadEngine(Engine):
                 body=None if body is None else msgspec.json.encode(body),
                 tls=await self._get_tls_context(config) if url.startswith("https:") else None,
             )
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
         if response.status == 429 or (response.status >= 500 and not _UNKNOWN_TOKEN.search(response.body)):
             raise SystemUnreachable(describe_failure(response, config))

@@ -81,23 +81,23 @@ def parse_certificate_request(
         if role.serial_number_source != "json":
             serial_number = serial_number or csr.subject.get(NameOID.SERIAL_NUMBER)
         user_ids = user_ids or csr.subject.get_all(NameOID.USER_ID)
-    names = extract_csr_sans(csr) if csr is not None and role.use_csr_sans else _parse_name_fields(fields)
+    sans = extract_csr_sans(csr) if csr is not None and role.use_csr_sans else _parse_name_fields(fields)
     return CertificateRequest(
         common_name=common_name,
         serial_number=serial_number,
-        names=names.names,
-        other_sans=(*(fields.get("other_sans") or ()), *names.other_sans),
-        addresses=names.addresses,
-        uris=names.uris,
+        names=sans.names,
+        other_sans=(*(fields.get("other_sans") or ()), *sans.other_sans),
+        addresses=sans.addresses,
+        uris=sans.uris,
         user_ids=tuple(user_ids),
         validity=ValidityRequest(
             int(fields.get("ttl") or 0), fields.get("not_before") or "", fields.get("not_after") or ""
         ),
         key=None if csr is None else csr.key_spec,
         exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
-        source=names.source,
+        source=sans.source,
         keeps_subject=is_verbatim,
-        unsupported_san_types=names.unsupported_san_types,
+        unsupported_san_types=sans.unsupported_san_types,
     )
 
 

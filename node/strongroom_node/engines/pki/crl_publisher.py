@@ -373,7 +373,7 @@ def _sign_delta(
 ) -> Steps[DeltaCRL]:
     frame = build_frame(*revocation_signer, number, validity, base)
     signed = yield from build_crl(*revocation_signer, frame, entries)
-    return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], list=signed)
+    return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], der=signed)
 
 
 async def refresh_crls(engine: PKIEngine) -> float:

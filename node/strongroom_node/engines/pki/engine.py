@@ -97,7 +97,7 @@ class LoadedIssuer:
         return encode_pem("CERTIFICATE", self.stored.certificate)
 
     @cached_property
-    def key_id(self) -> x509.AuthorityKeyIdentifier:
+    def authority_key_id(self) -> x509.AuthorityKeyIdentifier:
         """Return the authority key identifier for certificates that this issuer signs."""
         identifier = decode_subject_key_id(self.certificate.extensions)
         if identifier is None:
@@ -112,7 +112,7 @@ class LoadedIssuer:
     def get_signer(self, key: SigningKey) -> CASigner:
         """Return a signer for this issuer and key, cached until the key object changes."""
         if self._signer is None or self._signer.key is not key:
-            self._signer = CASigner(self.certificate.subject, key, self.key_id)
+            self._signer = CASigner(self.certificate.subject, key, self.authority_key_id)
         return self._signer
 
     @cached_property

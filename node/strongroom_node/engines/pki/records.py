@@ -145,9 +145,9 @@ class Issuer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     usage: tuple[str, ...] = USAGES
     leaf_not_after_behavior: str = "err"
     revocation_signature_algorithm: str = ""
-    addresses: CertificateURLs | None = None
+    urls: CertificateURLs | None = msgspec.field(name="addresses", default=None)
     """The issuer's own AIA, CRL and OCSP URLs, which override the mount's."""
-    revoked: int = 0
+    revoked_at: int = msgspec.field(name="revoked", default=0)
 
     @property
     def effective_chain(self) -> tuple[str, ...]:
@@ -201,8 +201,7 @@ class DeltaCRL(msgspec.Struct, frozen=True, kw_only=True):
     number: int
     this_update: int = msgspec.field(name="made")
     next_update: int = msgspec.field(name="ends")
-    list: bytes
-    """The CRL in DER."""
+    der: bytes = msgspec.field(name="list")
 
 
 class CRLConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

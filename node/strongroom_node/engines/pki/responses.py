@@ -32,7 +32,7 @@ REVOCATION: Final[Fields] = {
     "revocation_time": UnixTime("When the certificate was revoked; 0 if it was not."),
     "state": Text("`revoked` once the revocation is stored."),
 }
-STORED: Final[Fields] = {
+STORED_CERTIFICATE: Final[Fields] = {
     "certificate": SIGNED["certificate"],
     "revocation_time": REVOCATION["revocation_time"],
     "issuer_id": _ISSUER_NAMES["issuer_id"],

@@ -143,7 +143,7 @@ def evaluate_request(
         return tuple(violations)
     other_sans = tuple(map(parse_other_san, request.other_sans))
     return msgspec.structs.replace(
-        candidate, other_sans=other_sans, lifetime=validity, warnings=(*validity.warnings, *warnings)
+        candidate, other_sans=other_sans, validity=validity, warnings=(*validity.warnings, *warnings)
     )
 
 

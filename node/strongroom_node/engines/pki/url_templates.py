@@ -40,7 +40,7 @@ def expand_urls(urls: CertificateURLs, issuer_id: str, cluster: ClusterURLs) -> 
 
 def resolve_issuer_urls(engine: PKIEngine, issuer_id: str, issuer: LoadedIssuer) -> CertificateURLs:
     """Return the URLs for an issuer's certificates: its own if it has any, otherwise the mount's."""
-    issuer_urls = issuer.stored.addresses
+    issuer_urls = issuer.stored.urls
     if issuer_urls is None or not issuer_urls.has_urls:
         issuer_urls = engine.get_mount_urls()
     return (

@@ -85,7 +85,7 @@ async def _verify_connection(engine: RabbitMQEngine, connection: ConnectionConfi
     response = await send_request(engine.client, connection, "GET", "whoami")
     try:
         response_body = response.json() if response.status == 200 else None
-    except web.WebFailed:
+    except web.WebRequestFailed:
         response_body = None
     if not isinstance(response_body, dict) or "tags" not in response_body:
         raise SystemRejected("connection_uri does not point to the management API")
@@ -142,7 +142,7 @@ PATHS = (
             "username": Text("Name of a RabbitMQ administrator.", required=True),
             "password": Text("The administrator's password.", secret=True, required=True),
             "verify_connection": Bool("Whether to verify the connection before storing it.", default=True),
-            "password_policy": Text("Password policy for new users.", of="/sys/policies/password"),
+            "password_policy": Text("Password policy for new users.", values_from="/sys/policies/password"),
             "username_template": Text("Template for generated usernames."),
         },
         update=_write_connection,

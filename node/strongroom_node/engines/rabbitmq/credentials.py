@@ -93,7 +93,7 @@ USER: Final = SecretType("creds", _revoke_lease, renew=_renew_lease, account_fie
 PATHS = (
     Path(
         "creds/{name}",
-        fields={"name": Text("Name of the role.", of="roles")},
+        fields={"name": Text("Name of the role.", values_from="roles")},
         read=_create_user,
         where=Where.ACTIVE,
         response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},

@@ -100,7 +100,7 @@ async def send_request(
         response = await client.send_request(
             method, url, headers=headers, body=None if body is None else msgspec.json.encode(body)
         )
-    except web.WebFailed as error:
+    except web.WebRequestFailed as error:
         raise SystemUnreachable(str(error)) from None
     if response.status >= 500:
         raise SystemUnreachable(f"status {response.status}")
@@ -118,7 +118,7 @@ def _extract_reason(response: web.WebResponse) -> str:
     """Return RabbitMQ's error message, or "" if the response has none, as when another server sent it."""
     try:
         body = response.json()
-    except web.WebFailed:
+    except web.WebRequestFailed:
         body = None
     reason = body.get("reason") if isinstance(body, dict) else None
     reason = reason[0] if isinstance(reason, list) and reason else reason  # the rest is Erlang detail

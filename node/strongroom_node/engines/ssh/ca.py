@@ -16,7 +16,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     find_issuer_with_key,
     get_default_issuer,
     put_default_issuer,
-    require_same_location,
+    require_same_external_key_ref,
 )
 from strongroom_node.engines.ssh.keypair import PrivateKey
 from strongroom_node.sdk.errors import BadRequest
@@ -88,7 +88,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         _require_unconfigured(tx)
         if existing := find_issuer_with_key(tx, stored):
-            require_same_location(existing.stored, stored)
+            require_same_external_key_ref(existing.stored, stored)
             stored = existing.stored  # roles may refer to its name or ID
         else:
             check_issuer_limit(tx)

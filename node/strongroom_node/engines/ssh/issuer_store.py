@@ -118,7 +118,7 @@ def find_issuer_with_key(tx: Transaction, stored: StoredCA) -> Issuer | None:
     return next((issuer for issuer in iterate_issuers(tx) if issuer.stored.bare_public == stored.bare_public), None)
 
 
-def require_same_location(existing: StoredCA, stored: StoredCA) -> None:
+def require_same_external_key_ref(existing: StoredCA, stored: StoredCA) -> None:
     """Raise BadRequest if the two records differ in `external_key_ref`: a key never moves into or out of an HSM."""
     if existing.external_key_ref != stored.external_key_ref:
         raise BadRequest(

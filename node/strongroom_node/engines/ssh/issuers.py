@@ -22,7 +22,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     put_issuer,
     require_issuer,
     require_issuer_format,
-    require_same_location,
+    require_same_external_key_ref,
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Text
@@ -41,14 +41,14 @@ def validate_issuer_name(tx: Transaction, name: str, own_id: str = "") -> str:
         raise BadRequest("reserved keyword 'default' can not be used as issuer name")
     if name and (len(name) > NAME_CHARACTERS_MAX or not _NAME.fullmatch(name)):
         raise BadRequest("issuer name contained invalid characters")
-    if (holder := find_issuer(tx, name)) and holder.id != own_id:
+    if (existing := find_issuer(tx, name)) and existing.id != own_id:
         raise BadRequest("issuer name already in use")
     return name
 
 
 def _describe_issuer(stored: StoredCA) -> dict[str, Any]:
-    location = {"external_key_ref": stored.external_key_ref} if stored.external_key_ref else {}
-    return {"issuer_id": stored.id, "issuer_name": stored.name, "public_key": stored.public, **location}
+    external_key_fields = {"external_key_ref": stored.external_key_ref} if stored.external_key_ref else {}
+    return {"issuer_id": stored.id, "issuer_name": stored.name, "public_key": stored.public, **external_key_fields}
 
 
 async def _warn_about_roles(engine: SSHEngine, response: Response, *references: str) -> None:
@@ -76,7 +76,7 @@ async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
             is_default = request.get("set_default") or next(iterate_issuers(tx), None) is None
             (put_default_issuer if is_default else put_issuer)(tx, stored)
         else:
-            require_same_location(existing.stored, stored)
+            require_same_external_key_ref(existing.stored, stored)
     await tx.commit()
     response = Response(data=_describe_issuer(stored if existing is None else existing.stored))
     if existing is not None:
@@ -180,7 +180,7 @@ def _locate_record(engine: SSHEngine, captures: Mapping[str, str]) -> str | int:
     return 0 if issuer is None else locate_issuer(engine.view, issuer.id)
 
 
-_REFERENCE: Final = Text("`default`, or the name or ID of an issuer.", of="issuers", label="Issuer")
+_REFERENCE: Final = Text("`default`, or the name or ID of an issuer.", values_from="issuers", label="Issuer")
 _ISSUER_NAME: Final = Text("Name of the issuer; not `default`.", max_length=NAME_CHARACTERS_MAX)
 _IMPORT_FIELDS: Final[dict[str, Field]] = {
     "issuer_name": _ISSUER_NAME,
@@ -229,7 +229,7 @@ PATHS = (
     ),
     Path(
         "config/issuers",
-        fields={"default": Text("Name or ID of the default issuer.", of="issuers")},
+        fields={"default": Text("Name or ID of the default issuer.", values_from="issuers")},
         read=read_default,
         update=select_default,
         record=CA.locate,

@@ -39,24 +39,24 @@ _KEY_TYPES_BY_NAME: Final = {
 class SSHKeySpec:
     """A key type (`rsa`, `ec` or `ed25519`) and its size in bits."""
 
-    name: str
+    type: str
     bits: int
 
     def generate_key(self) -> PrivateKey:
         """Generate a private key."""
-        if self.name == "rsa":
+        if self.type == "rsa":
             return rsa.generate_private_key(65537, self.bits)
-        return ec.generate_private_key(CURVES[self.bits]) if self.name == "ec" else ed25519.Ed25519PrivateKey.generate()
+        return ec.generate_private_key(CURVES[self.bits]) if self.type == "ec" else ed25519.Ed25519PrivateKey.generate()
 
 
-def parse_key_spec(name: str, bits: int, rsa_bits: int) -> SSHKeySpec:
-    """Validate a requested key type and size. `rsa_bits` is the default size for RSA. Raises BadRequest."""
+def parse_key_spec(name: str, bits: int, default_rsa_bits: int) -> SSHKeySpec:
+    """Validate a requested key type and size. Raises BadRequest."""
     if name not in _KEY_TYPES_BY_NAME:
         raise BadRequest(f"unknown ssh key pair algorithm: {name[:32]}")
     key_type, curve_bits = _KEY_TYPES_BY_NAME[name]
     if key_type == "ed25519":
         return SSHKeySpec(key_type, 0)
-    key_bits = bits or curve_bits or (rsa_bits if key_type == "rsa" else 256)
+    key_bits = bits or curve_bits or (default_rsa_bits if key_type == "rsa" else 256)
     allowed = RSA_BITS if key_type == "rsa" else ((curve_bits,) if curve_bits else tuple(CURVES))
     if key_bits not in allowed:
         raise BadRequest(f"a key of type {name} must have {' or '.join(map(str, allowed))} bits, not {key_bits}")
@@ -104,10 +104,10 @@ def encode_public_blob(key: PublicKey) -> bytes:
 
 def encode_private_key(key: PrivateKey) -> str:
     """Encode a private key in a PEM format that every OpenSSH version can read."""
-    form = serialization.PrivateFormat
+    formats = serialization.PrivateFormat
     return key.private_bytes(
         serialization.Encoding.PEM,
-        form.OpenSSH if isinstance(key, ed25519.Ed25519PrivateKey) else form.TraditionalOpenSSL,
+        formats.OpenSSH if isinstance(key, ed25519.Ed25519PrivateKey) else formats.TraditionalOpenSSL,
         serialization.NoEncryption(),
     ).decode()
 

@@ -64,8 +64,8 @@ def _get_zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
 def _is_host_allowed(role: OTPRole, address: str, is_zero_address: bool) -> bool:
     """Return whether the role may generate OTPs for this host. Exclusions always take precedence."""
     blocks, excluded_blocks = split_comma_list(role.cidr_list), split_comma_list(role.exclude_cidr_list)
-    is_inside = is_zero_address or (bool(blocks) and is_address_allowed(address, blocks))
-    return is_inside and not (excluded_blocks and is_address_allowed(address, excluded_blocks))
+    is_included = is_zero_address or (bool(blocks) and is_address_allowed(address, blocks))
+    return is_included and not (excluded_blocks and is_address_allowed(address, excluded_blocks))
 
 
 async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
@@ -156,7 +156,7 @@ PATHS = (
     Path(
         "creds/{role}",
         fields={
-            "role": Text("Name of the role.", of="roles"),
+            "role": Text("Name of the role.", values_from="roles"),
             "ip": Text("IP address of the host.", required=True),
             "username": Text("Username on the host. Default: the role's default_user."),
         },
@@ -184,7 +184,7 @@ PATHS = (
     ),
     *ZERO_ADDRESS.paths(
         "config/zeroaddress",
-        fields={"roles": StringList("Names of roles.", of="roles")},
+        fields={"roles": StringList("Names of roles.", values_from="roles")},
         describe=lambda names: {"roles": names},
         build_record=_parse_role_names,
         delete=ZERO_ADDRESS.delete,

@@ -140,7 +140,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
     "issuer_ref": Text(
-        "Signing issuer: `default`, a name or an ID.", default=DEFAULT_REFERENCE, of="issuers", label="Issuer"
+        "Signing issuer: `default`, a name or an ID.", default=DEFAULT_REFERENCE, values_from="issuers", label="Issuer"
     ),
     "allow_user_certificates": Bool(
         "Whether user certificates are allowed. A `ca` role needs user or host certificates.", common=True

@@ -50,14 +50,14 @@ async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
 async def issue(engine: SSHEngine, request: Request) -> Response | None:
     """Generate a key pair and sign it. The private key is returned but not stored."""
     role = _get_signing_role(engine, request)
-    key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), rsa_bits=2048)
+    key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), default_rsa_bits=2048)
     private = await engine.system.run_long(key_spec.generate_key)
     keypair.check_key_length(private.public_key(), role.allowed_user_key_lengths)
     response = await _sign_certificate(engine, request, role, private.public_key())
     response.data = {
         **(response.data or {}),
         "private_key": keypair.encode_private_key(private),
-        "private_key_type": key_spec.name,
+        "private_key_type": key_spec.type,
     }
     return response
 
@@ -235,7 +235,7 @@ def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, r
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "role": Text("Name of the role.", of="roles"),
+    "role": Text("Name of the role.", values_from="roles"),
     "cert_type": Text("Certificate type: `user` or `host`.", default="user", choices=tuple(CERTIFICATE_TYPES)),
     "valid_principals": Text("Usernames or host names that the certificate is valid for, comma-separated."),
     "ttl": Duration("TTL of the certificate. Default: the role's."),

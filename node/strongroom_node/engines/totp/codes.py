@@ -56,7 +56,10 @@ def _require_key(key: StoredTOTPKey | None, request: Request) -> StoredTOTPKey:
 PATHS = (
     Path(
         "code/{name}",
-        fields={"name": Text("Name of the key.", of="keys"), "code": Text("The code to validate.", secret=True)},
+        fields={
+            "name": Text("Name of the key.", values_from="keys"),
+            "code": Text("The code to validate.", secret=True),
+        },
         read=generate_code,
         update=validate_code,
         response_fields={"code": Text("The current code.", secret=True)},

@@ -92,7 +92,7 @@ async def store_restored_key(
     """Store a decoded backup. Raises BadRequest for an invalid name, and `exists_error` unless `force` is set."""
     if not is_name(name):
         raise BadRequest(f"{_RESTORE_ERROR_PREFIX}the key name is missing or invalid")
-    engine.check_type_is_readable(key.kind)
+    engine.check_type_is_readable(key.key_type)
     changes: dict[str, Any] = {"id": generate_key_id(), "restore_info": BackupStamp(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:
@@ -117,7 +117,7 @@ PATHS = (
     Path(
         "backup/{name}",
         fields={
-            "name": Text("Name of the key.", of="keys"),
+            "name": Text("Name of the key.", values_from="keys"),
             "for_openbao": Bool(
                 "Whether to encode the type of an hmac key with OpenBao's type number instead of Vault's."
             ),

@@ -132,22 +132,22 @@ async def run_batch(
     size = SLICE_ITEMS_LARGE if is_off_loop and not is_slow else SLICE_ITEMS
     yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
     results: list[Result] = []
-    failed = 0
+    failure_count = 0
     for start in range(0, len(items), size):
         slice_items = items[start : start + size]
         if is_off_loop:
             prepared = _prepare_items(prepare, slice_items)
-            slice_results, errors = await engine.system.run_blocking(
+            slice_results, slice_failures = await engine.system.run_blocking(
                 _run_slice, slice_items, prepared, process, build_error
             )
         else:
             if time.perf_counter() > yield_at:
                 await asyncio.sleep(0)
                 yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
-            slice_results, errors = _run_slice(slice_items, map(prepare, slice_items), process, build_error)
+            slice_results, slice_failures = _run_slice(slice_items, map(prepare, slice_items), process, build_error)
         results += slice_results
-        failed += errors
-    return results, failed
+        failure_count += slice_failures
+    return results, failure_count
 
 
 async def run_external_batch(
@@ -157,15 +157,15 @@ async def run_external_batch(
     if len(items) > EXTERNAL_ITEMS_MAX:
         raise BadRequest(f"a batch for an external key can have at most {EXTERNAL_ITEMS_MAX} items")
     results: list[Result] = []
-    failed = 0
+    failure_count = 0
     for item in items:
         try:
             result = await process(item)
         except BadRequest as error:
             result = build_error("; ".join(error.messages))
-            failed += 1
+            failure_count += 1
         results.append(result | {"reference": item.reference or ""})
-    return results, failed
+    return results, failure_count
 
 
 def build_error_result(message: str) -> Result:
@@ -202,16 +202,16 @@ def _run_slice(
     build_error: Callable[[str], Result],
 ) -> tuple[list[Result], int]:
     results: list[Result] = []
-    failed = 0
+    failure_count = 0
     for item in items:
         try:
             result = process(item, next(prepared))
         except RequestError as error:
             result = build_error("; ".join(error.messages))
-            failed += 1
+            failure_count += 1
         result["reference"] = item.reference or ""
         results.append(result)
-    return results, failed
+    return results, failure_count
 
 
 def build_batch_response(results: list[Result]) -> Response:
@@ -219,17 +219,17 @@ def build_batch_response(results: list[Result]) -> Response:
     return Response(data={"batch_results": results})
 
 
-def build_batch_response_with_status(request: Request, results: list[Result], failed: int) -> Response:
+def build_batch_response_with_status(request: Request, results: list[Result], failure_count: int) -> Response:
     """Build a batch response, with status 400 if any item failed.
 
     The caller may override the status for a partial failure.
     """
     response = build_batch_response(results)
-    if not failed:
+    if not failure_count:
         return response
     response.status = _FAILURE_STATUS
     status_override = request.fields.get("partial_failure_response_code")
-    if status_override is not None and failed < len(results):
+    if status_override is not None and failure_count < len(results):
         if status_override in _ALLOWED_STATUSES and status_override not in _BODILESS_STATUSES:
             response.status = status_override
         else:

@@ -38,7 +38,7 @@ def _get_signing_key(engine: TransitEngine, request: Request) -> TransitKey:
     """Return the request's key, which must be asymmetric and not derived. Raises BadRequest."""
     name = request.fields["name"]
     key = engine.require_usable_key(name, f"key with provided name '{name}' not found")
-    if not key.kind.signs or key.kind.is_external:
+    if not key.key_type.signs or key.key_type.is_external:
         raise BadRequest(f"key type '{key.type}' does not support signing")
     if key.derived:
         raise BadRequest("operation not supported for keys with derivation enabled")
@@ -89,7 +89,7 @@ async def create_csr(engine: TransitEngine, request: Request) -> Response | None
     template = _parse_template(request.get("csr", ""))
     private = version.require_private_key()
     try:
-        text = await engine.system.run_blocking(_build_csr, private, key.kind, template)
+        text = await engine.system.run_blocking(_build_csr, private, key.key_type, template)
     except UNREADABLE:
         raise BadRequest("could not create the csr: the template has content that cannot be copied") from None
     return Response(data={"name": request.fields["name"], "type": key.type, "csr": text})

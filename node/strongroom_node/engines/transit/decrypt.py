@@ -126,7 +126,7 @@ def _parse_ciphertext_and_find_version(
     """Parse a ciphertext and look up its key version with `get_version`. Raises BadRequest."""
     if not item.ciphertext:
         raise BadRequest(_MISSING_CIPHERTEXT)
-    if not key.kind.encrypts:
+    if not key.key_type.encrypts:
         raise BadRequest(f"message decryption not supported for key type {key.type}")
     version_number, body = split_versioned(item.ciphertext, "ciphertext")
     return DecryptionSource(key, get_version(version_number), body)
@@ -165,25 +165,25 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
     if not item.ciphertext:
         raise BadRequest(_MISSING_CIPHERTEXT)
     key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
-    if key.kind.is_external:
+    if key.key_type.is_external:
         return Response(data=await ExternalDecryptor(engine, key).decrypt_item(item))
     job = partial(
         _decrypt_item,
         item,
         _parse_ciphertext_and_find_version(partial(_get_decryption_version, engine, key), key, item),
     )
-    return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_rsa))
+    return Response(data=await run_single(engine, request, job, is_slow=key.key_type.is_rsa))
 
 
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
     items = inherit_fields(request, parse_items(request, DecryptItem), "padding_scheme")
     reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
-    if key.kind.is_external:
+    if key.key_type.is_external:
         outcome = await run_external_batch(items, ExternalDecryptor(engine, key).decrypt_item, _build_decrypt_error)
         return build_batch_response_with_status(request, *outcome)
-    is_slow = key.kind.is_rsa
-    results, failed = await run_batch(
+    is_slow = key.key_type.is_rsa
+    results, failure_count = await run_batch(
         engine,
         request,
         items,
@@ -192,7 +192,7 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
         _build_decrypt_error,
         is_slow=is_slow,
     )
-    return build_batch_response_with_status(request, results, failed)
+    return build_batch_response_with_status(request, results, failure_count)
 
 
 def _rewrap_item(item: DecryptItem, source_and_target: tuple[DecryptionSource, EncryptionTarget]) -> Result:
@@ -213,12 +213,12 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
         raise BadRequest(_MISSING_CIPHERTEXT)
     reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
-    if key.kind.is_external:
+    if key.key_type.is_external:
         rewrap_item = ExternalDecryptor(engine, key).rewrap_item
         if not is_batch(request):
             return Response(data=await rewrap_item(items[0]))
         return build_batch_response((await run_external_batch(items, rewrap_item, build_error_result))[0])
-    is_slow = key.kind.is_rsa
+    is_slow = key.key_type.is_rsa
     get_version = cache(partial(_get_decryption_version, engine, key))
 
     def prepare(item: DecryptItem) -> tuple[DecryptionSource, EncryptionTarget]:
@@ -235,7 +235,7 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
 
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
-    "name": Text("Name of the key.", of="keys"),
+    "name": Text("Name of the key.", values_from="keys"),
     "ciphertext": Text("The ciphertext to decrypt.", max_length=BULK_LENGTH_MAX, common=True),
     "associated_data": Text("The associated data that was used for encryption, in base64.", max_length=BULK_LENGTH_MAX),
 }

@@ -133,7 +133,7 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     if key is None:
         decode_base64_field(item.plaintext)  # validate first, so that a failed request leaves no new key behind
         key = await _create_missing_key(engine, request, has_context=bool(item.context))
-    if key.kind.is_external:
+    if key.key_type.is_external:
         return Response(data=await ExternalEncryptor(engine, key).encrypt_item(item))
     target = resolve_encryption_version(engine, record.require_not_soft_deleted(key), item.key_version)
     return Response(data=await run_single(engine, request, partial(encrypt_item, item, target), is_slow=False))
@@ -145,15 +145,15 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     key = engine.get_key(request.fields["name"])
     if key is None:
         key = await _create_missing_key(engine, request, has_context=bool(items[0].context))
-    if key.kind.is_external:
+    if key.key_type.is_external:
         outcome = await run_external_batch(items, ExternalEncryptor(engine, key).encrypt_item, build_error_result)
         return build_batch_response_with_status(request, *outcome)
     # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
-    random = BytesIO(random_bytes(len(items) * key.kind.nonce_bytes)).read
+    random = BytesIO(random_bytes(len(items) * key.key_type.nonce_bytes)).read
     resolve_target = cache(
         partial(resolve_encryption_version, engine, record.require_not_soft_deleted(key), random=random)
     )
-    results, failed = await run_batch(
+    results, failure_count = await run_batch(
         engine,
         request,
         items,
@@ -162,7 +162,7 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
         build_error_result,
         is_slow=False,
     )
-    return build_batch_response_with_status(request, results, failed)
+    return build_batch_response_with_status(request, results, failure_count)
 
 
 async def _create_missing_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:
@@ -204,7 +204,7 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
     key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
     requested_version, padding = int(request.get("key_version", 0)), request.fields.get("padding_scheme")
     data_key = random_bytes(bits // 8)
-    if key.kind.is_external:
+    if key.key_type.is_external:
         data = await ExternalEncryptor(engine, key).encrypt(requested_version, data_key, associated_data, padding)
     else:
         data = resolve_encryption_version(engine, key, requested_version).encrypt(
@@ -235,7 +235,7 @@ PATHS = (
             **ITEM_FIELDS,
             **BATCH_FIELDS,
             **STATUS_FIELDS,
-            "name": Text("Name of the key.", of="keys"),
+            "name": Text("Name of the key.", values_from="keys"),
             "plaintext": Text(
                 "Plaintext to encrypt, in base64.", secret=True, max_length=BULK_LENGTH_MAX, base64=True, common=True
             ),
@@ -263,7 +263,7 @@ PATHS = (
                 choices=("plaintext", "wrapped"),
                 label="Output type",
             ),
-            "name": Text("Name of the key.", of="keys"),
+            "name": Text("Name of the key.", values_from="keys"),
             "associated_data": _ASSOCIATED_DATA_FIELD,
             "padding_scheme": PADDING_FIELD,
             "bits": Int("Size of the data key in bits: 128, 256 or 512.", default=256),

@@ -45,20 +45,20 @@ def _check_type(key: TransitKey, export_type: str) -> None:
         raise BadRequest(f"invalid export type: {export_type[:32]}")
     if export_type in _PRIVATE_TYPES and not key.exportable:
         raise BadRequest("private key material is not exportable")
-    if key.kind.is_external and export_type in {"encryption-key", "signing-key"}:
+    if key.key_type.is_external and export_type in {"encryption-key", "signing-key"}:
         raise BadRequest("an external key cannot be exported from its HSM or KMS")
-    if export_type == "encryption-key" and not key.kind.encrypts:
+    if export_type == "encryption-key" and not key.key_type.encrypts:
         raise BadRequest("encryption not supported for the key")
-    if export_type == "signing-key" and not key.kind.signs:
+    if export_type == "signing-key" and not key.key_type.signs:
         raise BadRequest("signing not supported for the key")
-    if export_type in _PUBLIC_TYPES and not key.kind.signs:
+    if export_type in _PUBLIC_TYPES and not key.key_type.signs:
         raise BadRequest(f"unknown key type {key.type} for export type {export_type}")
 
 
 def _export_version(stored: VersionRecord, export_type: str, family: KeyFamily) -> str:
     """Format one version for an export type. A missing private key gives an empty string."""
     if export_type == "hmac-key":
-        return encode_base64(stored.mac)
+        return encode_base64(stored.hmac_key)
     if export_type == "public-key":
         return format_public_key(stored).rstrip("\n")
     if export_type == "certificate-chain":
@@ -94,7 +94,7 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     _check_type(record.require_not_soft_deleted(key), export_type)
     version_numbers = select_versions(key, cast("str | None", request.fields.get("version")))
     stored = [engine.read_version_record(key, version_number) for version_number in version_numbers]
-    texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.kind.family)
+    texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.key_type.family)
     keys = {str(version_number): text for version_number, text in zip(version_numbers, texts, strict=True)}
     if export_type == "certificate-chain" and not any(keys.values()):
         raise BadRequest("selected key version does not have a certificate chain imported")
@@ -106,7 +106,7 @@ _FIELDS: Final[dict[str, Field]] = {
         "Type of key to export.",
         choices=("encryption-key", "signing-key", "hmac-key", "public-key", "certificate-chain"),
     ),
-    "name": Text("Name of the key.", of="keys"),
+    "name": Text("Name of the key.", values_from="keys"),
 }
 
 PATHS = (

@@ -124,7 +124,7 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
         "min_available_version": key.min_available_version,
         "deletion_allowed": key.deletion_allowed,
         "convergent_version": -1 if key.convergent else 0,
-        **_encode_type(key.kind, for_openbao=for_openbao),
+        **_encode_type(key.key_type, for_openbao=for_openbao),
         "backup_info": _encode_stamp(key.backup_info),
         "restore_info": _encode_stamp(key.restore_info),
         "allow_plaintext_backup": key.plaintext_backup,
@@ -160,14 +160,14 @@ def _encode_version(key: TransitKey, version_number: int, stored: VersionRecord)
     created = key.get_creation_time(version_number)
     entry = {
         **_EMPTY_VERSION,
-        "hmac_key": encode_base64(stored.mac),
+        "hmac_key": encode_base64(stored.hmac_key),
         "time": format_micros(created),
         "creation_time": created // MICROSECONDS,
         "convergent_version": _CONVERGENT_VERSION if key.convergent else 0,
         "public_key": format_public_key(stored),
         "certificate_chain": [encode_base64(der) for der in stored.chain] or None,
     }
-    family = key.kind.family
+    family = key.key_type.family
     if family is KeyFamily.EXTERNAL:  # OpenBao ignores the pin
         pin = {"pinned_public_key": encode_base64(stored.public), "key_check": encode_base64(stored.key_check)}
         return entry | pin | {"public_key": "", "external_key_ref": stored.external_key_ref}
@@ -242,7 +242,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
     key = TransitKey(
         id="",
         type=key_type.name,
-        created=tuple(_read_creation_time(entry) for entry in entries),
+        creation_times=tuple(_read_creation_time(entry) for entry in entries),
         min_available_version=min_available_version,
         derived=derived,
         convergent=convergent,
@@ -315,13 +315,13 @@ def _read_version(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if bool(entry.get("external_key_ref")) != key_type.is_external:
         raise BadRequest("the backup's external_key_ref does not match its key type")
     material = _read_material(key_type, entry)
-    mac = material.secret if key_type.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
-    if not HMAC_KEY_BYTES_MIN <= len(mac) <= HMAC_KEY_BYTES_MAX:
+    hmac_key = material.secret if key_type.family is KeyFamily.HMAC else decode_base64(entry["hmac_key"] or "")
+    if not HMAC_KEY_BYTES_MIN <= len(hmac_key) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
     if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > TEXT_BYTES_MAX:
         raise BadRequest("the backup has a certificate chain that is too long")
-    return replace(material, mac=mac, chain=chain)
+    return replace(material, hmac_key=hmac_key, chain=chain)
 
 
 def _read_material(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:

@@ -90,7 +90,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
     key = TransitKey(
         id=generate_key_id(),
         type=key_type.name,
-        created=(engine.now(),),
+        creation_times=(engine.now(),),
         derived=derived,
         # Vault uses its legacy KDF for imported symmetric keys, and its ciphertexts must decrypt here.
         kdf=COUNTER_KDF if derived and key_type.family is KeyFamily.AEAD else HKDF,
@@ -123,7 +123,7 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
         raise BadRequest(f"no key found with name {name}; to import a new key, use the import/ endpoint")
     if not key.imported:
         raise BadRequest(_NOT_IMPORTED)
-    stored = await _read_imported_version(engine, request, key.kind)
+    stored = await _read_imported_version(engine, request, key.key_type)
     if key.derived and not stored.secret:
         raise BadRequest("a derived key cannot be imported as a public key only")
     if "version" in request.fields:
@@ -186,16 +186,16 @@ async def derive_ecdh_key(engine: TransitEngine, request: Request) -> Response |
     if not is_name(base_name):
         raise BadRequest(_BASE_KEY_NOT_FOUND)
     base = engine.require_usable_key(base_name, _BASE_KEY_NOT_FOUND)
-    if base.kind.family is not KeyFamily.ECDSA:
+    if base.key_type.family is not KeyFamily.ECDSA:
         raise BadRequest(f"base key type {base.type} does not support key agreement")
     version_number = record.select_signing_version(base, int(fields.get("base_key_version", 0)))
     version = cast("ECDSAVersion", engine.get_version(base, version_number))
-    peer = _read_peer_key(peer_text, base.kind)
+    peer = _read_peer_key(peer_text, base.key_type)
     shared_secret = await engine.system.run_blocking(partial(version.compute_shared_secret, peer))
     stored = versions.build_symmetric_record(key_type, derive_key_bytes(HKDF, shared_secret, b"", key_type.key_bytes))
     key = engine.get_key(name)
     if key is None:
-        new_key = TransitKey(id=generate_key_id(), type=key_type.name, created=(engine.now(),), imported=True)
+        new_key = TransitKey(id=generate_key_id(), type=key_type.name, creation_times=(engine.now(),), imported=True)
         await _store_new_key(engine, name, new_key, stored)
     elif key.type != key_type.name:
         raise BadRequest(f"key {name} is of type {key.type}, not {key_type.name}")
@@ -266,7 +266,7 @@ PATHS = (
         "derive-key/{name}",
         fields={
             "name": Text("Name of the key to create, or to add a version to."),
-            "base_key_name": Text("Name of this mount's ECDSA key for the key agreement.", of="keys"),
+            "base_key_name": Text("Name of this mount's ECDSA key for the key agreement.", values_from="keys"),
             "base_key_version": Int("Version of the base key; 0 for the latest."),
             "peer_public_key": Text("The peer's public key in PEM.", syntax="file"),
             "derived_key_type": Text("Type of the key to create.", default=KEY_TYPE_DEFAULT),

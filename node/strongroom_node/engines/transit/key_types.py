@@ -94,8 +94,8 @@ def _define_mldsa_type(parameter_set: int) -> KeyType:
 
 EXTERNAL_TYPE: Final = "external-key"
 KEY_TYPES: Final[dict[str, KeyType]] = {
-    kind.name: kind
-    for kind in (
+    key_type.name: key_type
+    for key_type in (
         _define_aead_type("aes128-gcm96", 16, 12, AESGCM),
         _define_aead_type("aes256-gcm96", 32, 12, AESGCM),
         _define_aead_type("chacha20-poly1305", 32, 12, ChaCha20Poly1305),

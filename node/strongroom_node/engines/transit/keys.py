@@ -35,7 +35,7 @@ CONTEXT_INVALID: Final = "failed to base64-decode context: "
 class KeySettings:
     """The requested settings of a new key."""
 
-    kind: KeyType
+    key_type: KeyType
     derived: bool = False
     convergent: bool = False
     exportable: bool = False
@@ -47,7 +47,7 @@ class KeySettings:
 
     def validate(self) -> "KeySettings":
         """Validate the settings and return them. Raise BadRequest if they conflict."""
-        key_type = self.kind
+        key_type = self.key_type
         if self.convergent and not self.derived:
             raise BadRequest("convergent encryption requires derivation to be enabled")
         if self.derived and not key_type.derives:
@@ -67,8 +67,8 @@ class KeySettings:
         """Build the record of a new key with one version."""
         return TransitKey(
             id=generate_key_id(),
-            type=self.kind.name,
-            created=(now,),
+            type=self.key_type.name,
+            creation_times=(now,),
             derived=self.derived,
             convergent=self.convergent,
             exportable=self.exportable,
@@ -110,7 +110,7 @@ def list_type_warnings(request: Request, key_type: KeyType) -> list[str]:
 async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
     """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
-    stored = await engine.generate_material(settings.kind, settings.key_size, settings.external_key_ref)
+    stored = await engine.generate_material(settings.key_type, settings.key_size, settings.external_key_ref)
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
@@ -124,7 +124,7 @@ async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySetti
 
 def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: bytes = b"") -> dict[str, Any]:
     """Describe a key for a response. For a derived key, show the public keys derived from `context`."""
-    key_type = key.kind
+    key_type = key.key_type
     data: dict[str, Any] = {
         "name": name,
         "type": key.type,
@@ -171,16 +171,16 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
 
 
 def _describe_version(engine: TransitEngine, key: TransitKey, version_number: int, context: bytes) -> Any:
-    if not key.kind.signs:
+    if not key.key_type.signs:
         return key.get_creation_time(version_number) // MICROSECONDS
     stored = engine.read_version_record(key, version_number)
-    if key.kind.is_external:
+    if key.key_type.is_external:
         return stored.external_key_ref
     public = format_public_key(stored)
     if key.derived:
         public = format_public_key(Ed25519Version(stored).for_context(key, context).stored) if context else ""
     return {
-        "name": key.kind.label,
+        "name": key.key_type.label,
         "public_key": public,
         "certificate_chain": format_chain(stored.chain),
         "creation_time": format_micros(key.get_creation_time(version_number)),

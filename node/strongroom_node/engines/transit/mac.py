@@ -103,7 +103,7 @@ async def generate_hmac(engine: TransitEngine, request: Request) -> Response | N
 
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
-    "name": Text("Name of the key.", of="keys"),
+    "name": Text("Name of the key.", values_from="keys"),
     "input": Text("The input data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "algorithm": Text("Hash algorithm: sha1, sha2-224 to sha2-512, or sha3-224 to sha3-512.", default=HASH_DEFAULT),
     "key_version": Int("Key version to use; 0 for the latest."),

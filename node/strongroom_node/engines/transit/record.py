@@ -38,13 +38,13 @@ class BackupStamp(msgspec.Struct, frozen=True, array_like=True):
 class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The stored record of a key.
 
-    `id` is the storage prefix of its versions. `created` holds the creation time, in microseconds, of each version
+    `id` is the storage prefix of its versions. `creation_times` holds the time, in microseconds, of each version
     from `first_version` to `latest_version`. As in Vault, `min_available_version` is 0 until the first trim.
     """
 
     id: str
     type: str
-    created: tuple[int, ...]
+    creation_times: tuple[int, ...] = msgspec.field(name="created")
     min_available_version: int = msgspec.field(name="available", default=0)
     min_decryption_version: int = msgspec.field(name="min_decryption", default=1)
     min_encryption_version: int = msgspec.field(name="min_encryption", default=0)
@@ -65,7 +65,7 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """True if the key was created as `ml-dsa`. A read then reports that type, or Terraform would replace the key."""
 
     @property
-    def kind(self) -> KeyType:
+    def key_type(self) -> KeyType:
         """Return the key type."""
         return KEY_TYPES[self.type]
 
@@ -77,17 +77,17 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def latest_version(self) -> int:
         """Return the number of the latest version."""
-        return self.first_version + len(self.created) - 1
+        return self.first_version + len(self.creation_times) - 1
 
     def get_creation_time(self, version_number: int) -> int:
         """Return a version's creation time in microseconds."""
-        return self.created[version_number - self.first_version]
+        return self.creation_times[version_number - self.first_version]
 
     def compute_next_rotation(self) -> int:
         """Return the time of the next automatic rotation in microseconds, or 0 for never."""
         if not self.auto_rotate_period or self.soft_deleted or (self.imported and not self.allow_rotation):
             return 0
-        return self.created[-1] + self.auto_rotate_period * MICROSECONDS
+        return self.creation_times[-1] + self.auto_rotate_period * MICROSECONDS
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -163,9 +163,9 @@ def rotate_key(key: TransitKey, now: int) -> TransitKey:
 
 def append_version(key: TransitKey, now: int) -> TransitKey:
     """Return the key record with one more version. Raise BadRequest if it already has the maximum."""
-    if len(key.created) >= VERSIONS_MAX:
+    if len(key.creation_times) >= VERSIONS_MAX:
         raise BadRequest(f"the key has {VERSIONS_MAX} versions; trim it first")
-    return msgspec.structs.replace(key, created=(*key.created, now))
+    return msgspec.structs.replace(key, creation_times=(*key.creation_times, now))
 
 
 def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
@@ -175,7 +175,7 @@ def apply_settings(key: TransitKey, changes: dict[str, Any]) -> TransitKey:
     """
     irreversible = {name: True for name in ("exportable", "plaintext_backup") if getattr(key, name)}
     changed: TransitKey = msgspec.structs.replace(key, **(changes | irreversible))
-    if changed.auto_rotate_period and key.kind.is_external:
+    if changed.auto_rotate_period and key.key_type.is_external:
         raise BadRequest("auto rotate period must be disabled on external keys")
     for name, value in (("decryption", changed.min_decryption_version), ("encryption", changed.min_encryption_version)):
         if value < 0:
@@ -211,7 +211,7 @@ def trim_versions(key: TransitKey, version_number: int) -> tuple[TransitKey, ran
         raise BadRequest("minimum available version must be positive")
     trimmed_versions = range(key.first_version, version_number)
     return msgspec.structs.replace(
-        key, min_available_version=version_number, created=key.created[len(trimmed_versions) :]
+        key, min_available_version=version_number, creation_times=key.creation_times[len(trimmed_versions) :]
     ), trimmed_versions
 
 

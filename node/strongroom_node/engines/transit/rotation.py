@@ -51,7 +51,7 @@ async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
     try:
         if key is not None and key.compute_next_rotation() == due_at:
             record.rotate_key(key, engine.now())  # check first: a key at the version limit is retried every minute
-            stored = await engine.generate_material(key.kind, key.key_size)
+            stored = await engine.generate_material(key.key_type, key.key_size)
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)
             if before is None or before.compute_next_rotation() != due_at:

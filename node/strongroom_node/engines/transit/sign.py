@@ -107,7 +107,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     """Sign one input or a batch."""
     options = parse_signature_options(request)
     key = engine.require_usable_key(request.fields["name"], "signing key not found")
-    key_type = key.kind
+    key_type = key.key_type
     if not key_type.signs:
         raise BadRequest(f"key type {key.type} does not support signing")
     if options.is_mu and key_type.family is not KeyFamily.MLDSA:
@@ -172,7 +172,7 @@ def _build_verify_error(message: str) -> Result:
 
 def _parse_signature(key: TransitKey, item: VerifyItem) -> tuple[int, str]:
     """Return the version and the body of a signature that the key may verify. Raises BadRequest."""
-    if not key.kind.signs:
+    if not key.key_type.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
     version_number, body = split_versioned(item.signature or "", "signature")
     if version_number > key.latest_version:
@@ -205,7 +205,7 @@ def _create_external_verifier(
         if (
             options.is_jws
             and not result["valid"]
-            and verifier.kind.curve
+            and verifier.key_type.curve
             and not open_version(version_number).is_pinned
         ):
             with suppress(BadRequest):  # OpenBao leaves the signature of an external key in DER
@@ -229,12 +229,12 @@ async def verify(engine: TransitEngine, request: Request) -> Response | None:
     if item.signature is None and item.hmac is None:
         raise BadRequest("neither a 'signature' nor an 'hmac' were given to verify")
     key = engine.require_usable_key(fields["name"], "signature verification key not found")
-    if item.signature is not None and key.kind.is_external:
+    if item.signature is not None and key.key_type.is_external:
         verify_item = _create_external_verifier(engine, key, options)
         return Response(data=await verify_item(replace(item, input=item.input or "")))
     if item.signature is not None:
         job = _prepare_verify(engine, key, options, item)
-        return Response(data=await run_single(engine, request, job, is_slow=key.kind.is_slow))
+        return Response(data=await run_single(engine, request, job, is_slow=key.key_type.is_slow))
     job = prepare_verify_mac(engine, key, parse_mac_algorithm(request, "hash_algorithm"), item.input, item.hmac or "")
     return Response(data=await run_single(engine, request, job, is_slow=False))
 
@@ -243,7 +243,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
     items = parse_items(request, VerifyItem)
     has_signatures = _is_signature_batch(items)
     key = engine.require_usable_key(request.fields["name"], "signature verification key not found")
-    if has_signatures and not key.kind.signs:
+    if has_signatures and not key.key_type.signs:
         raise BadRequest(f"key type {key.type} does not support verification")
     algorithm = "" if has_signatures else parse_mac_algorithm(request, "hash_algorithm")
 
@@ -254,7 +254,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
             return _prepare_verify(engine, key, options, item)
         return prepare_verify_mac(engine, key, algorithm, item.input, item.hmac or "")
 
-    if has_signatures and key.kind.is_external:
+    if has_signatures and key.key_type.is_external:
         verify_item = _create_external_verifier(engine, key, options)
         return build_batch_response((await run_external_batch(items, verify_item, _build_verify_error))[0])
     if has_signatures:
@@ -265,7 +265,7 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
             prepare,
             run_job,
             _build_verify_error,
-            is_slow=key.kind.is_slow,
+            is_slow=key.key_type.is_slow,
         )
         return build_batch_response(results)
     results, _ = await run_batch(engine, request, items, prepare, run_job, build_error_result, is_slow=False)
@@ -290,7 +290,7 @@ def _is_signature_batch(items: list[VerifyItem]) -> bool:
 
 _FIELDS: Final[dict[str, Field]] = {
     **BATCH_FIELDS,
-    "name": Text("Name of the key.", of="keys"),
+    "name": Text("Name of the key.", values_from="keys"),
     "input": Text("The input data, in base64.", max_length=BULK_LENGTH_MAX, base64=True, common=True),
     "context": Text("Context of a derived key, in base64."),
     "hash_algorithm": Text(

@@ -40,7 +40,7 @@ class SignatureOptions(msgspec.Struct, frozen=True):
     hash: hashes.HashAlgorithm | None
     prehashed: bool = False
     scheme: str = "pss"
-    salt: int = SALT_AUTO
+    salt_length: int = msgspec.field(name="salt", default=SALT_AUTO)
     is_jws: bool = False
     is_mu: bool = False
 

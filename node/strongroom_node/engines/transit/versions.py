@@ -58,8 +58,8 @@ def generate_material(key_type: KeyType, key_size: int) -> VersionRecord:
 
 def build_symmetric_record(key_type: KeyType, secret: bytes) -> VersionRecord:
     """Build the version record for a symmetric key. A key of type `hmac` is its own HMAC key."""
-    mac = secret if key_type.family is KeyFamily.HMAC else random_bytes(HMAC_KEY_BYTES)
-    return VersionRecord(type=key_type.name, secret=secret, mac=mac)
+    hmac_key = secret if key_type.family is KeyFamily.HMAC else random_bytes(HMAC_KEY_BYTES)
+    return VersionRecord(type=key_type.name, secret=secret, hmac_key=hmac_key)
 
 
 def build_record_from_ed25519(private: ed25519.Ed25519PrivateKey) -> VersionRecord:
@@ -75,13 +75,13 @@ def build_private_key_record(
         type=key_type.name,
         secret=encode_private_der(private),
         public=encode_public_der(private.public_key()),
-        mac=random_bytes(HMAC_KEY_BYTES),
+        hmac_key=random_bytes(HMAC_KEY_BYTES),
     )
 
 
 def build_public_key_record(key_type: KeyType, public: bytes) -> VersionRecord:
     """Build a version record without a private key. `public` is DER."""
-    return VersionRecord(type=key_type.name, public=public, mac=random_bytes(HMAC_KEY_BYTES))
+    return VersionRecord(type=key_type.name, public=public, hmac_key=random_bytes(HMAC_KEY_BYTES))
 
 
 def load_version(packed: bytes) -> KeyVersion:

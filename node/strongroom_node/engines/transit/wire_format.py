@@ -49,11 +49,11 @@ def encode_json_base64(raw: bytes) -> msgspec.Raw:
     return encode_json_string(b'"', raw)
 
 
-def decode_base64_field(text: str | None, message: str = "") -> bytes:
-    """Decode a base64 field; a missing field gives empty bytes. Raise BadRequest with `message` prefix."""
+def decode_base64_field(text: str | None, error_prefix: str = "") -> bytes:
+    """Decode a base64 field; a missing field gives empty bytes. Raises BadRequest."""
     if not text:
         return b""
     try:
         return decode_base64(text)
     except Base64Invalid as error:
-        raise BadRequest(f"{message}{error}") from None
+        raise BadRequest(f"{error_prefix}{error}") from None

@@ -82,7 +82,7 @@ def wrap_key(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgo
 
 def unwrap_key(wrapping_key: RSAVersion, blob: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Unwrap a key, in about 3 ms. Raises BadRequest."""
-    size = wrapping_key.kind.bits // 8
+    size = wrapping_key.key_type.bits // 8
     if not size < len(blob) <= WRAPPED_BYTES_MAX:
         raise BadRequest("provided ciphertext is too short" if len(blob) <= size else "provided ciphertext is too long")
     try:
@@ -209,9 +209,9 @@ async def export_wrapped(engine: TransitEngine, request: Request) -> Response | 
     fields, algorithm = request.fields, parse_oaep_hash(request.get("hash"))
     target = engine.require_usable_key(fields["destination"], "no such destination key to export to")
     key = engine.require_usable_key(fields["source"], "no such source key for export")
-    if target.kind.family is not KeyFamily.RSA:
+    if target.key_type.family is not KeyFamily.RSA:
         raise BadRequest(f"key wrapping is not supported for key type {target.type}")
-    if not key.exportable or key.kind.is_external:
+    if not key.exportable or key.key_type.is_external:
         raise BadRequest("key is not exportable")
     public = cast(
         "rsa.RSAPublicKey", cast("RSAVersion", engine.get_version(target, target.latest_version)).get_public_key()
@@ -234,8 +234,8 @@ def _wrap_versions(
 
 
 _BYOK_FIELDS: Final[dict[str, Field]] = {
-    "destination": Text("Name of the RSA key that wraps the exported key.", of="keys"),
-    "source": Text("Name of the key to export.", of="keys"),
+    "destination": Text("Name of the RSA key that wraps the exported key.", values_from="keys"),
+    "source": Text("Name of the key to export.", values_from="keys"),
     "hash": Text(
         "OAEP hash used for wrapping: SHA1, SHA224, SHA256, SHA384 or SHA512.",
         default="SHA256",

@@ -27,8 +27,10 @@ def hchacha20(key: bytes, nonce: bytes) -> bytes:
     """Derive a 32-byte subkey from a 32-byte key and a 16-byte nonce."""
     block = Cipher(ChaCha20(key, nonce), mode=None).encryptor().update(_BLOCK)
     words = _WORDS.unpack(block)
-    first = [(word - start) & _MASK for word, start in zip(words[:4], _CONSTANTS, strict=True)]
-    last = [(word - start) & _MASK for word, start in zip(words[12:], _FOUR_WORDS.unpack(nonce), strict=True)]
+    first = [(word - initial_word) & _MASK for word, initial_word in zip(words[:4], _CONSTANTS, strict=True)]
+    last = [
+        (word - initial_word) & _MASK for word, initial_word in zip(words[12:], _FOUR_WORDS.unpack(nonce), strict=True)
+    ]
     return _EIGHT_WORDS.pack(*first, *last)
 
 

@@ -47,7 +47,7 @@ class JoinSealInfo(Protocol):
         """Return a snapshot's root key; under a Shamir seal, the node's own. Raises SealError."""
         ...
 
-    async def require_restorable(self, find: Callable[[bytes], bytes | None]) -> None:
+    async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> None:
         """Raise BadRequest if the seal evidently could not unseal a store with these records."""
         ...
 

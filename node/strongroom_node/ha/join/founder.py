@@ -38,7 +38,7 @@ Survey = Mapping[str, NodeReport | str]
 """For each `retry_join` address, the node's report or the reason why there is none."""
 
 
-class Decision(NamedTuple):
+class ElectionDecision(NamedTuple):
     """The result of a survey. Without `is_founder` or a `reason` to wait, the next survey should follow at once."""
 
     is_founder: bool = False
@@ -53,27 +53,27 @@ class FounderElection:
         self._peers: tuple[str, ...] = ()
         self._claim_incarnations: frozenset[str] | None = None  # the incarnations in the survey that led to the claim
 
-    def build_report(self, storage: NodeState) -> NodeReport:
+    def build_report(self, storage_state: NodeState) -> NodeReport:
         """Return this node's report, given the state of its storage."""
-        is_claimed = storage is NodeState.EMPTY and self._claim_incarnations is not None
+        is_claimed = storage_state is NodeState.EMPTY and self._claim_incarnations is not None
         return msgspec.structs.replace(
-            self._identity, state=NodeState.CLAIMED if is_claimed else storage, peers=self._peers
+            self._identity, state=NodeState.CLAIMED if is_claimed else storage_state, peers=self._peers
         )
 
-    def decide(self, storage: NodeState, survey: Survey) -> Decision:
+    def decide(self, storage_state: NodeState, survey: Survey) -> ElectionDecision:
         """Evaluate a survey, and publish or withdraw this node's claim. A founder keeps its claim until it exits."""
         claim_incarnations, self._claim_incarnations = self._claim_incarnations, None
-        if storage is NodeState.MEMBER:
-            return Decision(reason="this node has started to join a cluster")
+        if storage_state is NodeState.MEMBER:
+            return ElectionDecision(reason="this node has started to join a cluster")
         if reason := _find_missing_report(survey):
-            return Decision(reason=reason)
+            return ElectionDecision(reason=reason)
         reports = {address: report for address, report in survey.items() if isinstance(report, NodeReport)}
         others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
         self._peers = tuple(sorted([self._identity.node_id, *(report.node_id for report in others)]))
-        if reason := self._find_ambiguity(reports) or self._find_preceding_node(storage, others):
-            return Decision(reason=reason)
+        if reason := self._find_ambiguity(reports) or self._find_preceding_node(storage_state, others):
+            return ElectionDecision(reason=reason)
         self._claim_incarnations = frozenset(report.incarnation for report in others)
-        return Decision(is_founder=claim_incarnations == self._claim_incarnations)
+        return ElectionDecision(is_founder=claim_incarnations == self._claim_incarnations)
 
     def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
         """Return why these may not be all of the cluster's nodes, or ""."""
@@ -96,13 +96,13 @@ class FounderElection:
                 )
         return ""
 
-    def _find_preceding_node(self, storage: NodeState, others: list[NodeReport]) -> str:
+    def _find_preceding_node(self, storage_state: NodeState, others: list[NodeReport]) -> str:
         """Return which other node goes first, or "". A node whose log has entries continues, whatever its ID."""
         for report in others:
             if report.state is not NodeState.EMPTY:
                 return f"node {report.node_id} is initializing the cluster"
         first = min([self._identity, *others], key=lambda report: (report.is_non_voter, report.node_id))
-        if first is not self._identity and storage is NodeState.EMPTY:
+        if first is not self._identity and storage_state is NodeState.EMPTY:
             return f"node {first.node_id} has the lowest ID, and will initialize the cluster"
         return ""
 

@@ -44,7 +44,7 @@ class PendingMember:
         """Return the join key that the seal must decrypt."""
         return self._invitation.wrapped_join_key
 
-    async def enter(self, join_key: SecretBytes) -> None:
+    async def join(self, join_key: SecretBytes) -> None:
         """Join the cluster and wait for its data to arrive. Raises BadRequest or Unavailable."""
         try:
             grant = await self._join_client.request_grant(self._invitation, join_key)

@@ -39,7 +39,6 @@ RETRY_SECONDS: Final = 300.0
 """Retry delay after a failure, unless the schedule's interval is shorter."""
 
 POLL_INTERVAL_SECONDS_MAX: Final = 60.0
-_SYNC_INTERVAL_BYTES: Final = 16 << 20
 _PREFIX_CHARACTERS_MAX: Final = 100
 _ERROR_CHARACTERS_MAX: Final = 500
 _NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
@@ -100,7 +99,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
 class SnapshotAttempt:
     """A snapshot in progress."""
 
-    started: float
+    started_at: float
     url: str
 
 
@@ -255,9 +254,10 @@ class AutoSnapshots:
         schedule, previous_status = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
-        started, timer_start = self._now(), time.monotonic()
+        started_at = self._now()
+        timer_start = time.monotonic()
         try:
-            path, size = await self._save(name, schedule, started)
+            path, size = await self._save(name, schedule, started_at)
         except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
             reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=previous_status.errors + 1)
@@ -265,7 +265,7 @@ class AutoSnapshots:
             failed = replace(
                 previous_status,
                 errors=previous_status.errors + 1,
-                attempted_at=started,
+                attempted_at=started_at,
                 error=reason[:_ERROR_CHARACTERS_MAX],
             )
             await self._record_outcome(name, failed)
@@ -278,8 +278,8 @@ class AutoSnapshots:
         await self._record_outcome(
             name,
             ScheduleStatus(
-                attempted_at=started,
-                started_at=started,
+                attempted_at=started_at,
+                started_at=started_at,
                 finished_at=self._now(),
                 url=f"file://{path}",
                 passed_at=previous_status.passed_at,
@@ -333,7 +333,7 @@ class AutoSnapshots:
         else:
             del self._unwritten[name]
 
-    async def _save(self, name: str, schedule: SnapshotSchedule, started: float) -> tuple[Path, int]:
+    async def _save(self, name: str, schedule: SnapshotSchedule, started_at: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
         with await self._worker.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
             for leftover in await self._worker.run(
@@ -349,9 +349,9 @@ class AutoSnapshots:
             chunks = self._snapshots.open_stream()
             try:
                 first_chunk = await anext(chunks)
-                timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started))
+                timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started_at))
                 final_name = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
-                self._attempts[name] = SnapshotAttempt(started, f"file://{directory.path / final_name}")
+                self._attempts[name] = SnapshotAttempt(started_at, f"file://{directory.path / final_name}")
                 temporary_name = final_name + INCOMPLETE
                 try:
                     await self._worker.run(directory.create, temporary_name)
@@ -368,8 +368,10 @@ class AutoSnapshots:
                 chunks.close()
             return directory.path / final_name, chunks.size
 
-    async def _write(self, data: bytes, directory: SnapshotDirectory, schedule: SnapshotSchedule, total: int) -> None:
-        if total > schedule.local_max_space:
+    async def _write(
+        self, data: bytes, directory: SnapshotDirectory, schedule: SnapshotSchedule, total_bytes: int
+    ) -> None:
+        if total_bytes > schedule.local_max_space:
             raise OSError(f"the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
         if directory.free_bytes() < SPARE_BYTES:
             raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {directory.path}")

@@ -17,7 +17,7 @@ from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.record import STAGE_ID_BYTES
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
-from strongroom_cluster.snapshots.staging import BUILT, SPARE_BYTES, UPLOAD, StageDraft, StagingRejected
+from strongroom_cluster.snapshots.staging import SPARE_BYTES, UNPACKED_DRAFT, UPLOAD_FILE, StageDraft, StagingRejected
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import JoinSealInfo
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
@@ -75,7 +75,7 @@ class RaftRestoreTarget:
 
     def abort(self, reason: str) -> None:
         """Abort the restore unless it is already in the log."""
-        self._store.log.core.restoration.abort(reason)
+        self._store.log.core.restore_coordinator.abort(reason)
 
 
 class FreezableMembership(Protocol):
@@ -128,7 +128,7 @@ class SnapshotRestorer:
         if self._is_busy:
             raise Unavailable("another snapshot is being restored; nothing was changed")
         self._is_busy = True
-        file = self._target.directory / UPLOAD
+        file = self._target.directory / UPLOAD_FILE
         try:
             await self._spool_upload(upload, file)
             # From here on the restore runs to completion, even if the request is cancelled.
@@ -153,7 +153,7 @@ class SnapshotRestorer:
         self._is_busy = True
         draft: StageDraft | None = None
         try:
-            draft = await self._worker.run(StageDraft, self._target.directory, BUILT)
+            draft = await self._worker.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
             await fill(draft, await self._reserve_index(), self._worker)
         except BaseException:
             await self._end_installation(draft, on_done)
@@ -239,7 +239,7 @@ class SnapshotRestorer:
         self._membership.is_frozen = self.is_replacing = True
         try:
             self._require_primary_site()
-            draft = await self._worker.run(StageDraft, self._target.directory, BUILT)
+            draft = await self._worker.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
             unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
             index = await self._target.restore(draft)
             _log.warning(

@@ -41,7 +41,7 @@ class SnapshotStreamer:
         self._origin = origin
         self._now = now
         self._executor = ThreadPoolExecutor(SAVES_MAX, thread_name_prefix="snapshot")
-        self._open: set[ArchiveStream] = set()
+        self._open_streams: set[ArchiveStream] = set()
 
     def open_stream(self) -> "ArchiveStream":
         """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
@@ -50,12 +50,12 @@ class SnapshotStreamer:
 
     def require_capacity(self) -> None:
         """Raise Unavailable if too many snapshots are in progress."""
-        if len(self._open) >= SAVES_MAX:
+        if len(self._open_streams) >= SAVES_MAX:
             raise Unavailable(f"{SAVES_MAX} snapshots are already being saved; try again later")
 
     def stop(self) -> None:
         """Abort the snapshots in progress, because the node is being sealed."""
-        for stream in list(self._open):
+        for stream in list(self._open_streams):
             stream.close()
 
     def close(self) -> None:
@@ -79,13 +79,13 @@ class SnapshotStreamer:
         )
         view, index, last_term = self._store.open_read_view()
         archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, seal)
-        self._open.add(stream)
+        self._open_streams.add(stream)
         _log.info("snapshot started", index=index)
         return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor)
 
     def unregister_archive(self, stream: "ArchiveStream") -> None:
         """Unregister an archive that is complete or aborted."""
-        self._open.discard(stream)
+        self._open_streams.discard(stream)
 
 
 @dataclass(slots=True)

@@ -123,9 +123,9 @@ def translate_seal_errors(seal_type: str) -> Iterator[None]:
 class SnapshotVerifier:
     """Verifies one snapshot at a time. `name` identifies its scratch directory below the node's `storage`."""
 
-    def __init__(self, storage: Path, name: str, keys: JoinSealInfo) -> None:
+    def __init__(self, storage: Path, name: str, seal_info: JoinSealInfo) -> None:
         self._scratch = storage.absolute() / staging.STAGED_DIRECTORY / f"verify-{name}"
-        self._keys = keys
+        self._seal_info = seal_info
         self._is_busy = False
         shutil.rmtree(self._scratch, ignore_errors=True)  # left by a crash
 
@@ -199,7 +199,7 @@ class SnapshotVerifier:
     async def _unwrap_key(self, request: KeyRequest) -> KeyResponse:
         try:
             with translate_seal_errors(request.seal_type):
-                root_key = await self._keys.unwrap_snapshot_key(request.seal_type, request.wrapped)
+                root_key = await self._seal_info.unwrap_snapshot_key(request.seal_type, request.wrapped)
         except VerificationFailed as failure:
             return KeyResponse(reason=failure.reason, error=str(failure))
         return KeyResponse(root_key=root_key, is_assumed=request.seal_type == _SHAMIR)

@@ -32,10 +32,10 @@ _PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
 """Two accept batches, so that a pending connection has had a chance to run before it is evicted."""
 _log = structlog.get_logger("http")
 
-Peer = tuple[str, int]
+ClientAddress = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""
 
-DispatchConnection = Callable[[socket.socket, Peer], bool]
+DispatchConnection = Callable[[socket.socket, ClientAddress], bool]
 """Offers a connection to another process, which owns it if the call returns True."""
 
 
@@ -97,7 +97,7 @@ class Acceptor:
             client.setblocking(False)
             self._dispatch_client(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
 
-    def _dispatch_client(self, client: socket.socket, peer: Peer) -> None:
+    def _dispatch_client(self, client: socket.socket, peer: ClientAddress) -> None:
         if self._listener.settings.proxy_protocol is None:
             if not self._offer_to_worker(client, peer):
                 self.adopt_connection(client, peer)
@@ -106,14 +106,14 @@ class Acceptor:
         else:
             self._start_pending(client, peer, self._serve_proxied(client, peer, is_trusted=is_trusted))
 
-    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
+    def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         self._start_pending(client, peer, self._serve(client, peer, is_internal=is_internal))
 
-    def _offer_to_worker(self, client: socket.socket, peer: Peer) -> bool:
+    def _offer_to_worker(self, client: socket.socket, peer: ClientAddress) -> bool:
         return self._dispatch is not None and self._dispatch(client, peer)
 
-    def _start_pending(self, client: socket.socket, peer: Peer, coroutine: Coroutine[Any, Any, None]) -> None:
+    def _start_pending(self, client: socket.socket, peer: ClientAddress, coroutine: Coroutine[Any, Any, None]) -> None:
         pending_max = max(
             self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
         )
@@ -129,7 +129,9 @@ class Acceptor:
         self._tasks.pop(task, None)
         self._listener.notify_if_drained()
 
-    async def _run_or_close(self, client: socket.socket, peer: Peer, coroutine: Coroutine[Any, Any, None]) -> None:
+    async def _run_or_close(
+        self, client: socket.socket, peer: ClientAddress, coroutine: Coroutine[Any, Any, None]
+    ) -> None:
         try:
             await coroutine
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
@@ -141,7 +143,7 @@ class Acceptor:
             client.close()
             raise
 
-    async def _serve_proxied(self, client: socket.socket, peer: Peer, *, is_trusted: bool) -> None:
+    async def _serve_proxied(self, client: socket.socket, peer: ClientAddress, *, is_trusted: bool) -> None:
         async with asyncio.timeout(self._listener.settings.timeouts.proxy_header or None):
             source = await self._read_proxy_header(client)
         if source is not None and is_trusted:
@@ -149,7 +151,7 @@ class Acceptor:
         if not self._offer_to_worker(client, peer):
             await self._serve(client, peer)
 
-    async def _serve(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
+    async def _serve(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
         listener = self._listener
         connection = HTTPConnection(listener)
         connection.peer = peer
@@ -157,7 +159,7 @@ class Acceptor:
         await listener.loop.connect_accepted_socket(
             lambda: connection,
             client,
-            ssl=None if is_internal else listener.context,
+            ssl=None if is_internal else listener.tls_context,
             ssl_handshake_timeout=handshake_seconds,
             ssl_shutdown_timeout=shutdown_seconds,
         )

@@ -13,7 +13,7 @@ import structlog
 from strongroom_node.http.errors import WireError
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.response import DateLine
-from strongroom_node.http.server.acceptor import Acceptor, DispatchConnection, Peer
+from strongroom_node.http.server.acceptor import Acceptor, ClientAddress, DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.server.responder import Responder
@@ -49,7 +49,7 @@ class Listener:
         settings = responder.settings
         self.responder = responder
         self.loop = asyncio.get_running_loop()
-        self.context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
+        self.tls_context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
         self.date = DateLine(now)
         self.outbox = Outbox(self.loop)
         self.is_draining = False
@@ -90,12 +90,12 @@ class Listener:
         The shutdown includes flushing what the client has not read yet, which may be most of the last response.
         """
         timeouts = self.settings.timeouts
-        return (None, None) if self.context is None else (timeouts.tls_handshake, timeouts.write or None)
+        return (None, None) if self.tls_context is None else (timeouts.tls_handshake, timeouts.write or None)
 
     @property
     def needs_handshake(self) -> bool:
         """Return whether a client must send a PROXY header or a TLS handshake before its connection is set up."""
-        return self.context is not None or self.settings.proxy_protocol is not None
+        return self.tls_context is not None or self.settings.proxy_protocol is not None
 
     # --- lifecycle -----------------------------------------------------------------------------------
 
@@ -119,7 +119,7 @@ class Listener:
         self._acceptor = Acceptor(self, ())
         self._sweep_periodically()
 
-    def adopt_connection(self, client: socket.socket, peer: Peer, *, is_internal: bool = False) -> None:
+    def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
         if self._acceptor is not None and not self._is_closed:
             self._acceptor.adopt_connection(client, peer, is_internal=is_internal)
@@ -134,8 +134,8 @@ class Listener:
 
     def reload_certificates(self) -> None:
         """Reload the certificates. If this raises TLSInvalid, the old ones stay in use."""
-        if self.context is not None and self.settings.tls is not None:
-            load_certificates(self.context, self.settings.tls)
+        if self.tls_context is not None and self.settings.tls is not None:
+            load_certificates(self.tls_context, self.settings.tls)
 
     async def drain(self, seconds: float, idle_seconds: float = 0.0) -> None:
         """Stop accepting and wait up to `seconds` for in-flight requests, then cancel them and close all connections.

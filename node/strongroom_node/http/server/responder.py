@@ -56,19 +56,21 @@ class Responder(ABC):
         self.settings = settings
         has_ui = settings.ui and not settings.metrics_only
         self._ui_assets = load_assets(disable_session_storage=settings.disable_ui_session_storage) if has_ui else None
-        self.local: dict[str, local.LocalHandler] = {} if settings.metrics_only else dict(local.STATUS_HANDLERS)
+        self.local_handlers: dict[str, local.LocalHandler] = (
+            {} if settings.metrics_only else dict(local.STATUS_HANDLERS)
+        )
         if settings.metrics_unauthenticated and not settings.metrics_disallowed:
-            self.local[_METRICS_PATH] = local.handle_metrics
+            self.local_handlers[_METRICS_PATH] = local.handle_metrics
         if settings.in_flight_unauthenticated:
-            self.local["sys/in-flight-req"] = local.handle_in_flight
+            self.local_handlers["sys/in-flight-req"] = local.handle_in_flight
         if settings.rekey_disabled:
-            self.local |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)
+            self.local_handlers |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)
         if settings.chroot_namespace:  # its clients are a tenant's, and these paths concern the whole node
-            self.local |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_outside_root)
+            self.local_handlers |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_outside_root)
         if settings.replication_status_disabled:
-            self.local |= dict.fromkeys(local.REPLICATION_STATUS_PATHS, local.reject_disabled_endpoint)
+            self.local_handlers |= dict.fromkeys(local.REPLICATION_STATUS_PATHS, local.reject_disabled_endpoint)
         if settings.generate_root_disabled:
-            self.local |= dict.fromkeys(local.GENERATE_ROOT_PATHS, local.reject_disabled_endpoint)
+            self.local_handlers |= dict.fromkeys(local.GENERATE_ROOT_PATHS, local.reject_disabled_endpoint)
 
     def start_response(
         self, head: RequestHead, body: bytes, connection: "HTTPConnection", upload: IncomingUpload | None = None
@@ -120,7 +122,7 @@ class Responder(ABC):
             api_path = path[len(API_PREFIX) :]
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
             raise WireError(412, "missing 'X-Vault-Request' header")
-        if api_path in self.local or api_path in local.CEREMONY_PATHS:
+        if api_path in self.local_handlers or api_path in local.CEREMONY_PATHS:
             is_local = api_path != local.JOIN_PATH or local.is_local_client(
                 remote[0], connection.transport.get_extra_info("sockname")
             )
@@ -209,7 +211,7 @@ class CoreResponder(Responder):
         """Handle a local endpoint with the core. Raises WireError."""
         if path == local.JOIN_PATH:
             local.require_local_client(self.core, is_local=is_local)
-        handler = self.local.get(path)
+        handler = self.local_handlers.get(path)
         return self._run_ceremony(head, body, path, remote) if handler is None else handler(self.core, head, query)
 
     async def _run_ceremony(

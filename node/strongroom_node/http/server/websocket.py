@@ -13,7 +13,7 @@ STALL_SECONDS_MAX: Final = 30.0
 """How long a client may read nothing while data waits. It then has as long again to read up to the close frame."""
 
 CLOSE_TIMEOUT_SECONDS: Final = 2.0
-"""How long to wait for the client's close frame. Closing earlier could reset the connection, and lose ours."""
+"""How long to wait for the client's close frame. An earlier close could send a TCP reset, and lose the server's."""
 
 FRAMES_PER_SECOND_MAX: Final = 32
 """A client only responds to pings, and sends its own every few seconds."""

@@ -25,7 +25,7 @@ _MILLISECONDS_PER_SECOND: Final = 1000
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     """A pending login and its origin. It expires at `expire_time` (Unix seconds).
 
-    `changes` maps the storage key of each mount record that the login depends on to the log index of its last change.
+    `record_indexes` maps the storage key of each mount record that the login depends on to its last log index.
     `auth` uses the field names of the first release, whose nodes may handle the validation during a rolling upgrade.
     """
 
@@ -34,7 +34,7 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     accessor: str
     address: str
     expire_time: float = msgspec.field(name="ends")
-    changes: dict[str, int] = {}
+    record_indexes: dict[str, int] = msgspec.field(name="changes", default_factory=dict)
 
     @property
     def entity_id(self) -> str:
@@ -45,7 +45,9 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     def login(self) -> Login:
         """Return the login, without the alias data that was used to resolve its entity."""
         token = msgspec.convert({**self.auth, "type": self.auth["token_type"]}, TokenParams)
-        return Login(records=tuple(self.changes), token=token, **{name: self.auth[name] for name in _STORED_FIELDS})
+        return Login(
+            records=tuple(self.record_indexes), token=token, **{name: self.auth[name] for name in _STORED_FIELDS}
+        )
 
     def __repr__(self) -> str:
         """Omit the login result."""
@@ -65,7 +67,7 @@ class PendingLogins:
         self._view, self._now = store.view, store.now
 
     async def store(
-        self, login: Login, entity_id: str, *, path: str, accessor: str, address: str, changes: dict[str, int]
+        self, login: Login, entity_id: str, *, path: str, accessor: str, address: str, record_indexes: dict[str, int]
     ) -> str:
         """Store a pending login and return its ID."""
         request_id, now = random_uuid(), self._now()
@@ -81,7 +83,7 @@ class PendingLogins:
             accessor=accessor,
             address=address,
             expire_time=now + PENDING_TTL_SECONDS,
-            changes=changes,
+            record_indexes=record_indexes,
         )
         with self._view.transaction() as tx:
             for expiry_key in tx.walk(records.LOGIN_EXPIRY, limit=_EXPIRED_DELETIONS_MAX):
@@ -97,7 +99,7 @@ class PendingLogins:
         """Return a pending login, or None if it is unknown or has expired."""
         return self._read_unexpired(self._view.get(records.LOGIN + login_id)) if is_id(login_id) else None
 
-    async def take(self, login_id: str) -> PendingLogin | None:
+    async def consume(self, login_id: str) -> PendingLogin | None:
         """Remove and return an unexpired pending login. Only the first of several callers receives it."""
         with self._view.transaction() as tx:
             pending = self._read_unexpired(tx.get(records.LOGIN + login_id))

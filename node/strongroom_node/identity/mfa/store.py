@@ -61,7 +61,7 @@ class MFAStore:
         await tx.commit()
         return updated.id
 
-    async def delete_method(self, method_id: str, kind: str) -> None:
+    async def delete_method(self, method_id: str, method_type: str) -> None:
         """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""
         if not is_id(method_id):
             return
@@ -69,7 +69,7 @@ class MFAStore:
         while has_more:
             with self.view.transaction() as tx:
                 method = self._read_method(tx, method_id)
-                if method is None or method.type != kind:
+                if method is None or method.type != method_type:
                     return
                 self._require_unused(tx, method_id)
                 has_more = any(
@@ -157,16 +157,17 @@ class MFAStore:
         for method_id in mfa_tx.list_page(records.METHOD):
             _delete_secret_and_attempts(mfa_tx, method_id, entity_id)
 
-    def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_targets: bool) -> None:
+    def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_target_secrets: bool) -> None:
         """Move the source entity's secrets to the target entity, in the caller's transaction.
 
-        If both have a secret for the same method, `keep_targets` retains the target's. Without it, raises BadRequest.
+        If both have a secret for the same method, `keep_target_secrets` retains the target's.
+        Without it, raises BadRequest.
         """
         mfa_tx = tx.at(self.view)
         for method_id in mfa_tx.list_page(records.METHOD):
             source_secret = mfa_tx.get(f"{records.SECRET}{method_id}/{source_id}")
             if source_secret is not None and mfa_tx.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
-                if not keep_targets:
+                if not keep_target_secrets:
                     raise BadRequest(
                         f"both entities have a secret for MFA method {method_id}: "
                         "set 'force' to keep the secret of to_entity_id"

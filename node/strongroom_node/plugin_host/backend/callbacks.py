@@ -90,7 +90,7 @@ class MountCallbacks:
     # --- events
 
     async def _send_event(self, arguments: messages.SendEventArgs) -> Empty:
-        """Commit an event. Its ID is replaced with ours, which is a position in the event log."""
+        """Commit an event. The node replaces its ID with a position in the event log."""
         self._require_alive()
         event = arguments.event or messages.EventData()
         metadata = decode_struct(event.metadata or Struct())

@@ -21,8 +21,8 @@ from strongroom_node.sdk.token_fields import TokenParams
 WARNINGS_MAX: Final = 100
 
 _ERROR_TYPE_CODED: Final = 3
-_STATUS_OF_TYPE: Final = {4: 400, 5: 405, 6: 404, 7: 400, 8: 403}
-_STATUS_OF_TEXT: Final = {
+_STATUS_BY_ERROR_TYPE: Final = {4: 400, 5: 405, 6: 404, 7: 400, 8: 403}
+_STATUS_BY_ERROR_TEXT: Final = {
     "invalid request": 400,
     "invalid credentials": 400,
     "permission denied": 403,
@@ -32,7 +32,7 @@ _STATUS_OF_TEXT: Final = {
 }
 """Vault also recognizes its standard errors by their text."""
 
-_ERROR_OF_STATUS: Final[dict[int, type[errors.RequestError]]] = {
+_ERROR_BY_STATUS: Final[dict[int, type[errors.RequestError]]] = {
     400: errors.BadRequest,
     403: errors.PermissionDenied,
     404: errors.NotFound,
@@ -64,8 +64,8 @@ def build_error(error: messages.ProtoError, status: int, text: str) -> errors.Re
     if error.type == _ERROR_TYPE_CODED and 400 <= error.code <= 599:
         status = error.code
     else:
-        status = _STATUS_OF_TYPE.get(error.type) or _STATUS_OF_TEXT.get(error.text, status)
-    error_type = _ERROR_OF_STATUS.get(status)
+        status = _STATUS_BY_ERROR_TYPE.get(error.type) or _STATUS_BY_ERROR_TEXT.get(error.text, status)
+    error_type = _ERROR_BY_STATUS.get(status)
     return errors.CodedError(status, text) if error_type is None else error_type(text)
 
 

@@ -62,10 +62,10 @@ class DatabaseBackend(ClusterComponents):
         super().__init__(store, node_info, build_hooks(core, hooks), store.forward, time.monotonic)
         self.store, self.log = store, store.log
         self.restorer = SnapshotRestorer(
-            store, store.restoration, self, core.seal_manager.key_store, self.get_active_address
+            store, store.restorer, self, core.seal_manager.key_store, self.get_active_address
         )
         self.is_frozen = False
-        self.peers = self.archives = self.drill_cluster = self
+        self.peers = self.snapshot_services = self.drill_cluster = self
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self._bootstrap_timer: asyncio.TimerHandle | None = None
@@ -95,7 +95,7 @@ class DatabaseBackend(ClusterComponents):
     def _abandon_bootstrap(self) -> None:
         """Release leadership if the node is still sealed: a node without keys must not remain leader."""
         if self.store.barrier.is_sealed:
-            self._core.lifetime_tasks.start("founding", self._release_leadership)
+            self._core.lifetime_tasks.start("abandon bootstrap", self._release_leadership)
 
     def _compete_for_leadership(self) -> None:
         """Start competing for leadership."""
@@ -180,7 +180,7 @@ class DatabaseBackend(ClusterComponents):
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
         return {
             "cluster": self._run_member_maintenance,
-            "succession": self.root_key_distributor.run,
+            "root key distribution": self.root_key_distributor.run,
             "readiness": self._readiness.run,
         }
 
@@ -263,10 +263,10 @@ class DatabaseBackend(ClusterComponents):
         self.root_key_distributor.on_store_replaced()
         self._core.on_state_replaced()
 
-    def _lock_out(self, reason: str) -> None:
+    def _seal_for_unavailable_keys(self, reason: str) -> None:
         self.store.barrier.seal()
         _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
-        self._core.on_locked_out()
+        self._core.on_keys_unavailable()
 
     # --- other nodes
 
@@ -333,12 +333,12 @@ class DatabaseBackend(ClusterComponents):
         """Register the cluster's metrics, under the same names as with Raft."""
         metrics.watched += [
             ("raft.commitTime", WatchedSummary(self.log.append_seconds, 1000.0)),
-            ("raft.apply.writes", WatchedSummary(self.store.group.batches)),
+            ("raft.apply.writes", WatchedSummary(self.store.group_commit.batch_sizes)),
             ("raft.read.refused", WatchedCounter(lambda: self.log.reads_rejected)),
         ]
         metrics.readings.append(
             lambda: [
-                MetricReading("raft.apply.waiting", self.store.group.waiting),
+                MetricReading("raft.apply.waiting", self.store.group_commit.queued_count),
                 MetricReading(f"{self.store.settings.dialect.name}.log.bytes", self.log.log_bytes),
                 *(() if self.store.barrier.is_sealed else collect_snapshot_metrics(self.auto_snapshots)),
             ]

@@ -30,7 +30,7 @@ class RaftBackend(RaftCluster):
         )
         self._core = core
         self._readiness = ReadinessProbe(store.log)
-        self.peers = self.archives = self.drill_cluster = self
+        self.peers = self.snapshot_services = self.drill_cluster = self
         self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
 
     @property

@@ -71,7 +71,7 @@ class ErrorDetails(NamedTuple):
 
 
 ErrorParser = Callable[[web.WebResponse], ErrorDetails]
-"""Parses the body of an error response. It may raise WebFailed."""
+"""Parses the body of an error response. It may raise WebRequestFailed."""
 
 
 class CloudError(UpstreamFailed):
@@ -280,7 +280,7 @@ class RESTClient:
     ) -> web.WebResponse:
         try:
             return await self._web.send_request(method, url, headers=headers, body=body, bytes_max=RESPONSE_BYTES_MAX)
-        except web.WebFailed as error:
+        except web.WebRequestFailed as error:
             error_type = CloudOutcomeUnknown if isinstance(error, WebDisconnected) else SystemUnreachable
             raise error_type(
                 f"{self._describe_service(url)} is unreachable for the call to {operation}: {error}"
@@ -292,7 +292,7 @@ class RESTClient:
     def _read_error(self, response: web.WebResponse) -> ErrorDetails:
         try:
             code, reason, cause = self._parse_error(response)
-        except web.WebFailed:
+        except web.WebRequestFailed:
             return ErrorDetails()
         return ErrorDetails(code[:CODE_CHARACTERS_MAX], " ".join(reason[:REASON_CHARACTERS_MAX].split()), cause)
 

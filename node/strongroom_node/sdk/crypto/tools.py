@@ -43,7 +43,7 @@ def _parse_byte_count(request: Request) -> int:
         count = int(request.get("bytes", RANDOM_BYTES_DEFAULT))
     else:
         try:
-            count = int(Int().coerce(url_count))
+            count = int(_RANDOM_FIELDS["bytes"].coerce(url_count))
         except FieldInvalid as error:
             raise BadRequest("error parsing url-set byte count") from error
     if count < 1:

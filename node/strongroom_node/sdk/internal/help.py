@@ -36,7 +36,7 @@ def _format_path_help(request: Request, path: Path) -> str:
     lines = [f"Request:        {request.relative}", f"Matching Route: ^{path.pattern}$", "", path.help]
     lines += _format_fields("PARAMETERS", path.all_fields)
     lines += _format_fields(
-        "ANSWER", {name: path.response_fields[name] for name in path.response_fields if name not in path.captures}
+        "RESPONSE", {name: path.response_fields[name] for name in path.response_fields if name not in path.captures}
     )
     if path.bodies:
         lines += ["", "## BODIES", "", f"    {', '.join(sorted(path.bodies))}"]

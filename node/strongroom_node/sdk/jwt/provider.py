@@ -6,7 +6,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from strongroom_node.sdk.web import WebFailed, send_request
+from strongroom_node.sdk.web import WebRequestFailed, send_request
 
 _OK: Final = 200
 _ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
@@ -24,14 +24,17 @@ async def request_json(
     body: bytes | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> T:
-    """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type. Raises WebFailed."""
+    """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type.
+
+    `named_by` is the URL of the document that `url` came from, if any. Raises WebRequestFailed.
+    """
     response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
     if response.status != _OK:
-        raise WebFailed(f"the provider returned status {response.status}{_format_error_code(response.body)}")
+        raise WebRequestFailed(f"the provider returned status {response.status}{_format_error_code(response.body)}")
     try:
         return msgspec.convert(response.json(), kind)
     except msgspec.ValidationError:
-        raise WebFailed("the provider's response has an unexpected format") from None
+        raise WebRequestFailed("the provider's response has an unexpected format") from None
 
 
 def _format_error_code(body: bytes) -> str:

@@ -6,7 +6,7 @@ from typing import Final, Generic, TypeVar
 
 from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.errors import UpstreamFailed
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 CACHE_TTL_SECONDS: Final = 600.0
 """Cache TTL, which bounds how long a withdrawn key is trusted while the provider is reachable."""
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class ProviderCache(Generic[T]):
-    """One cached provider response. `fetch` requests it and may raise WebFailed; `now` returns Unix seconds."""
+    """One cached provider response. `fetch` requests it and may raise WebRequestFailed; `now` returns Unix seconds."""
 
     @renamed_parameters(ask="fetch")
     def __init__(self, fetch: Callable[[], Awaitable[T]], now: Callable[[], float]) -> None:
@@ -61,7 +61,7 @@ class ProviderCache(Generic[T]):
     async def _refresh(self) -> None:
         try:
             self._cached, self._cached_at = await self._fetch(), self._now()
-        except WebFailed as error:
+        except WebRequestFailed as error:
             self._failure = str(error)
         finally:
             self._fetched_at = self._now()

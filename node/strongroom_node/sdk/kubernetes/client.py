@@ -28,7 +28,7 @@ class KubernetesClient:
     send_request: Callable[..., Awaitable[web.WebResponse]] = web.send_request
 
     async def send(self, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
-        """Send a request and return the response, whatever its status. Raise WebFailed if there is none."""
+        """Send a request and return the response, whatever its status. Raise WebRequestFailed if there is none."""
         headers = {"Authorization": f"Bearer {self.bearer}", "Accept": "application/json"}
         if body is not None:
             headers["Content-Type"] = "application/json"

@@ -39,7 +39,7 @@ def encode_boolean(value: bool) -> bytes:
 
 
 def find_span(data: bytes | bytearray, at: int = 0) -> tuple[int, int] | None:
-    """Return the start and end of the content of the element at an offset, or None if its header is incomplete.
+    """Return the start and end of the content of the element at offset `at`, or None if its header is incomplete.
 
     The end may lie beyond the data. Raises BERInvalid.
     """

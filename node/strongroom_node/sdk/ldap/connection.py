@@ -160,7 +160,7 @@ class Connection:
     """An open connection. Close it after a failure, or a late response would be mistaken for the next one."""
 
     def __init__(self, transport: Any, wire: _MessageProtocol, seconds: float) -> None:
-        """Wrap a transport. `seconds` is the timeout of each response; 0 means no timeout."""
+        """Wrap a transport and its protocol, `wire`. `seconds` is the timeout of each response; 0 means no timeout."""
         self._transport = transport
         self._protocol = wire
         self._timeout_seconds = seconds

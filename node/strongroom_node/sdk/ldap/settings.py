@@ -26,6 +26,7 @@ _TLS_VERSIONS: Final = {
 }
 _DEFAULT_PORTS: Final = {"ldap": 389, "ldaps": 636}
 ALIASES: Final = {"never": 0, "searching": 1, "finding": 2, "always": 3}
+"""The `derefAliases` value of each `dereference_aliases` setting (RFC 4511, section 4.5.1.3)."""
 _SECRET_FIELDS: Final = frozenset({"bindpass", "client_tls_cert", "client_tls_key"})
 
 GROUP_FILTER: Final = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"

@@ -94,7 +94,7 @@ def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> l
     return list(dict.fromkeys((key, *stored_spellings)))
 
 
-def is_plain(username: str) -> bool:
+def is_normalized_username(username: str) -> bool:
     """Return whether a username has no surplus spaces and no characters that Unicode normalization would change.
 
     Directories treat ` ann`, `ann ` and full-width letters as `ann`. Here each would be a different user, with a
@@ -111,6 +111,7 @@ keep_released_names(
     __name__,
     PATH_MARKS="PATH_METACHARACTERS",
     NAME_MARKS="NAME_METACHARACTERS",
+    is_plain="is_normalized_username",
     checked_name="validate_name",
     without_accents="strip_accents",
     former_spellings="list_legacy_spellings",

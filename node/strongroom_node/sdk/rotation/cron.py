@@ -22,7 +22,7 @@ class ScheduleInvalid(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """A cron expression, and how long after each due time the work may run. A window of 0 means no limit.
+    """A cron expression (`line`), and how long after each due time the work may run. A window of 0 means no limit.
 
     Create it with `read_schedule` unless it has already been validated.
     """

@@ -43,9 +43,9 @@ class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     next: str = ""
     """The pending password of the account being rotated, which may already be set in the external system."""
     refusals: int = 0
-    """How often the latest rotation was rejected. A rejected rotation is retried, with or without `next`."""
+    """The number of rejections of the latest rotation. A rejected rotation is retried, with or without `next`."""
     changed_at: float = 0.0
-    """When `given` was last changed, in Unix seconds."""
+    """When the current account's password was last rotated, in Unix seconds."""
 
     @property
     def next_account(self) -> Account:

@@ -17,13 +17,14 @@ from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
 
 import structlog
 
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 
-TASK_SECONDS: Final = 30.0
+RESUME_DELAY_SECONDS: Final = 30.0
 """The delay after which the task resumes a rotation that its request did not finish."""
 LOST_KEY_SECONDS: Final = 600.0
 """The delay after which a key whose secret was never stored is deleted. By then the cloud lists the key."""
@@ -158,7 +159,7 @@ class RootRotation(ABC, Generic[Change]):
         change = await self.create_key()
         with self.view.transaction() as tx:
             self._pending.put(tx, "", None, change)
-            self.system.schedule(tx, TASK.name, "root", self.system.now() + TASK_SECONDS)
+            self.system.schedule(tx, TASK.name, "root", self.system.now() + RESUME_DELAY_SECONDS)
             if self._attempt_name:
                 self._deletions.put(tx, self._attempt_name, None, None)
                 self.system.schedule(tx, DELETION_TASK.name, self._attempt_name, 0)
@@ -227,3 +228,5 @@ async def _delete_key(engine: RootRotationEngine, name: str) -> None:
 TASK: Final = TaskType("rotate-root", _resume_rotation)
 DELETION_TASK: Final = TaskType("delete-root-key", _delete_key)
 TASKS: Final = (TASK, DELETION_TASK)
+
+keep_released_names(__name__, TASK_SECONDS="RESUME_DELAY_SECONDS")

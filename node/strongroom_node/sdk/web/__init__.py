@@ -17,7 +17,7 @@ from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.crypto.certificates import trust_certificates
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
-from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebFailed, WebResponse
+from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed, WebResponse
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 __all__ = [
     "INTERNAL_ADDRESS_MESSAGE",
     "WebClient",
-    "WebFailed",
+    "WebRequestFailed",
     "WebResponse",
     "create_tls_context",
     "parse_base_url",
@@ -67,8 +67,8 @@ async def _load_system_tls_context() -> ssl.SSLContext:
 def parse_base_url(url: str) -> str:
     """Validate a configured base URL and return it without a trailing slash. Raises ValueError."""
     parts = urlsplit(url)
-    is_plain = not (parts.username is not None or parts.query or parts.fragment)
-    if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or not is_plain:
+    has_extra_parts = parts.username is not None or parts.query or parts.fragment
+    if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or has_extra_parts:
         raise ValueError("not a valid HTTP(S) base URL (user info, query and fragment are not allowed)")
     return url.rstrip("/")
 
@@ -105,11 +105,11 @@ class WebClient:
         or be `https` and public, so that an outsider cannot reach the internal network through this node. With
         `unix_socket`, the request goes to that socket instead of the URL's host.
 
-        Raises WebFailed if there is no response, or if it times out or is too large.
+        Raises WebRequestFailed if there is no response, or if it exceeds the timeout `seconds` or `bytes_max`.
         """
         server = CURRENT_NAMESPACE_ID.get(), url.split("/")[2] if "://" in url else ""
         if _in_flight_by_server[server] >= CONCURRENT_REQUESTS_MAX:
-            raise WebFailed("too many requests to this server are in flight")
+            raise WebRequestFailed("too many requests to this server are in flight")
         _in_flight_by_server[server] += 1
         self._in_flight += 1
         try:
@@ -158,6 +158,7 @@ send_request: Final = WebClient(is_pooled=False).send_request
 keep_released_names(
     __name__,
     WebAnswer="WebResponse",
+    WebFailed="WebRequestFailed",
     trusting="create_tls_context",
     base_address="parse_base_url",
     ask="send_request",

@@ -10,15 +10,15 @@ import msgspec
 from strongroom_node.sdk.deprecation import keep_released_names
 
 
-class WebFailed(Exception):
+class WebRequestFailed(Exception):
     """The request got no usable response. The message omits the URL and the request, which may be secret."""
 
 
-class WebDisconnected(WebFailed):
+class WebDisconnected(WebRequestFailed):
     """The server closed the connection without a response. It may have received the request."""
 
 
-class WebTooLarge(WebFailed):
+class WebResponseTooLarge(WebRequestFailed):
     """The response exceeds the caller's limit."""
 
 
@@ -31,17 +31,17 @@ class WebResponse:
     body: bytes = field(repr=False)
 
     def json(self) -> Any:
-        """Decode the body as JSON. Raises WebFailed."""
+        """Decode the body as JSON. Raises WebRequestFailed."""
         try:
             return msgspec.json.decode(self.body)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
-            raise WebFailed("the response is not JSON") from None
+            raise WebRequestFailed("the response is not JSON") from None
 
 
 INTERNAL_ADDRESS_MESSAGE: Final = (
     "a fetched document refers to a private address, which only the operator may configure"
 )
-"""The WebFailed message for a URL in a document that points into the internal network."""
+"""The WebRequestFailed message for a URL in a document that points into the internal network."""
 
 _TRANSLATED_NETWORKS: Final = tuple(
     IPv6Network(text) for text in ("64:ff9b::/96", "64:ff9b:1::/48", "2001::/32", "2002::/16")
@@ -60,4 +60,10 @@ def is_public(address: str) -> bool:
     return parsed_address.is_global and not parsed_address.is_multicast
 
 
-keep_released_names(__name__, INSIDE="INTERNAL_ADDRESS_MESSAGE", WebAnswer="WebResponse")
+keep_released_names(
+    __name__,
+    INSIDE="INTERNAL_ADDRESS_MESSAGE",
+    WebAnswer="WebResponse",
+    WebFailed="WebRequestFailed",
+    WebTooLarge="WebResponseTooLarge",
+)

@@ -17,9 +17,9 @@ from strongroom_client.common.proxies import select_proxy
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
     WebDisconnected,
-    WebFailed,
+    WebRequestFailed,
     WebResponse,
-    WebTooLarge,
+    WebResponseTooLarge,
     is_public,
 )
 
@@ -40,7 +40,7 @@ class _PublicAddressResolver(AbstractResolver):
             entry for entry in await self._resolver.resolve(host, port, family) if is_public(entry["host"])
         ]
         if not resolved_entries:
-            raise WebFailed(INTERNAL_ADDRESS_MESSAGE)
+            raise WebRequestFailed(INTERNAL_ADDRESS_MESSAGE)
         return resolved_entries
 
     async def close(self) -> None:
@@ -48,7 +48,10 @@ class _PublicAddressResolver(AbstractResolver):
 
 
 async def _create_connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
-    """Return the connector for a URL from a document, or None for the default. Raises WebFailed or ValueError."""
+    """Return the connector for a URL from a document, or None for the default.
+
+    Raises WebRequestFailed or ValueError.
+    """
     target_url = URL(url)
     if not named_by or target_url.origin() == URL(named_by).origin():
         return None
@@ -57,7 +60,7 @@ async def _create_connector(url: str, named_by: str, proxy: str | None) -> aioht
     except ValueError:
         is_allowed = True  # a name: the resolver decides
     if target_url.scheme != "https" or not is_allowed:
-        raise WebFailed(INTERNAL_ADDRESS_MESSAGE)
+        raise WebRequestFailed(INTERNAL_ADDRESS_MESSAGE)
     if proxy is None:
         return aiohttp.TCPConnector(resolver=_PublicAddressResolver())
     # The proxy resolves the name itself. Still reject names that resolve to internal addresses here. A name that does
@@ -91,7 +94,7 @@ async def exchange(
     unix_socket: str = "",
     pool: aiohttp.ClientSession | None = None,
 ) -> WebResponse:
-    """Send one request and return its response; see `web.send_request`. Raises WebFailed.
+    """Send one request and return its response; see `web.send_request`. Raises WebRequestFailed.
 
     A request that needs its own connector, for a socket or to reject private addresses, does not use `pool`.
     """
@@ -116,10 +119,10 @@ async def exchange(
             ):
                 return await _read_response(response, bytes_max)
     except TimeoutError:
-        raise WebFailed(f"no response within {seconds:.0f} seconds") from None
+        raise WebRequestFailed(f"no response within {seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
         reason = _describe_error(error)
-        raise (WebDisconnected if reason == _CONNECTION_CLOSED_REASON else WebFailed)(reason) from None
+        raise (WebDisconnected if reason == _CONNECTION_CLOSED_REASON else WebRequestFailed)(reason) from None
 
 
 async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> WebResponse:
@@ -127,7 +130,7 @@ async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> We
     async for chunk in response.content.iter_chunked(1 << 16):
         body += chunk
         if len(body) > bytes_max:
-            raise WebTooLarge("the response is too large")
+            raise WebResponseTooLarge("the response is too large")
     headers = {name.lower(): value for name, value in response.headers.items()}
     if "link" in headers:  # servers may send each link in a line of its own (RFC 8288, section 3.5)
         headers["link"] = ", ".join(response.headers.getall("link"))

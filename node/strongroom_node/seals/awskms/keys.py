@@ -68,8 +68,8 @@ class AWSKeyService:
         )
         return _require_field(response, "Plaintext", bytes)
 
-    async def decrypt_foreign(self, wrapped: WrappedKey) -> bytes:
-        """Decrypt like `decrypt` what Vault has encrypted: without a context, and possibly without the key's ARN."""
+    async def decrypt_for_takeover(self, wrapped: WrappedKey) -> bytes:
+        """Decrypt a key that Vault wrapped. It has no encryption context, and may lack the KMS key's ARN."""
         key_id = self._settings.key_id
         if parse_arn_account(wrapped.key_id):
             key_id = wrapped.key_id

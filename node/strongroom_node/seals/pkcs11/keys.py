@@ -37,8 +37,8 @@ class HSMKeyService:
         reference = KeyReference.decode(wrapped.key_id)
         return await self._sessions.call(lambda session: _decrypt(session, reference, wrapped.ciphertext))
 
-    async def decrypt_foreign(self, label: str, key_id: bytes, ciphertext: bytes) -> bytes:
-        """Decrypt what OpenBao has encrypted with the named key, or else the configured one. It stores no mechanism."""
+    async def decrypt_for_takeover(self, label: str, key_id: bytes, ciphertext: bytes) -> bytes:
+        """Decrypt OpenBao's ciphertext with the named key, or else the configured one. OpenBao stores no mechanism."""
         configured_key = self._settings.key
         reference = replace(configured_key, label=label, id=key_id) if label or key_id else configured_key
         return await self._sessions.call(lambda session: _decrypt(session, reference, ciphertext))

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.web import WebClient, WebFailed, WebResponse
+from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
@@ -79,7 +79,7 @@ class TransitClient:
                     response = await self._send(target, body)
         except TimeoutError:
             raise SealUnavailable(f"no response in {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
-        except WebFailed as error:
+        except WebRequestFailed as error:
             raise SealUnavailable(str(error)) from None
         return self._decode_response(response.status, response.body)
 

@@ -25,7 +25,7 @@ class TransitKeyService:
         """Encrypt a data key with the latest key version. Raises SealUnavailable or SealRefused."""
         plaintext = base64.b64encode(data_key).decode()
         try:
-            response = await self._client.post(self._settings.path("encrypt"), {"plaintext": plaintext})
+            response = await self._client.post(self._settings.build_path("encrypt"), {"plaintext": plaintext})
         except TransitRequestRejected as error:
             raise SealRefused(str(error)) from None
         ciphertext = _require_string(response.data, "ciphertext")
@@ -45,7 +45,7 @@ class TransitKeyService:
         if _CIPHERTEXT.match(ciphertext) is None:
             raise UnwrapFailed("the wrapped key is not a transit ciphertext")
         try:
-            response = await self._client.post(self._settings.path("decrypt"), {"ciphertext": ciphertext})
+            response = await self._client.post(self._settings.build_path("decrypt"), {"ciphertext": ciphertext})
         except TransitRequestRejected as error:
             raise UnwrapFailed(str(error)) from None
         try:
@@ -55,7 +55,7 @@ class TransitKeyService:
 
     async def run(self) -> None:
         """Keep renewing the token, unless there is none or `disable_renewal` is set."""
-        if self._settings.is_renewed and self._settings.token:
+        if self._settings.is_renewal_enabled and self._settings.token:
             await TransitTokenRenewer(self._client).run()
 
     def __repr__(self) -> str:

@@ -22,12 +22,12 @@ class TransitSettings:
     token: str = field(default="", repr=False)
     namespace: str = ""
     key_id_prefix: str = ""
-    is_renewed: bool = True
+    is_renewal_enabled: bool = True
     tls: ssl.SSLContext | None = field(default=None, repr=False)
     """None for an address without TLS."""
     tls_server_name: str = ""
 
-    def path(self, operation: str) -> str:
+    def build_path(self, operation: str) -> str:
         """Return the path below `/v1/` of a transit operation with this key."""
         return f"{quote(self.mount_path)}/{operation}/{quote(self.key_name, safe='')}"
 
@@ -50,7 +50,7 @@ def read_settings(stanza: SealStanza) -> TransitSettings:
         token=token,
         namespace=namespace,
         key_id_prefix=stanza.get_string("key_id_prefix"),
-        is_renewed=not stanza.get_boolean("disable_renewal"),
+        is_renewal_enabled=not stanza.get_boolean("disable_renewal"),
         tls=_build_tls_context(stanza) if address.startswith("https:") else None,
         tls_server_name=stanza.get_string("tls_server_name"),
     )

@@ -14,7 +14,10 @@ class FindingStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A finding. `about` names the component, `text` describes its state, and `repair` is the fix, if any."""
+    """A finding. `about` names the component, `text` describes its state, and `repair` is the fix, if any.
+
+    `operator diagnose -format=json` prints these field names.
+    """
 
     about: str
     status: FindingStatus

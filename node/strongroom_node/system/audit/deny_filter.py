@@ -108,5 +108,5 @@ class AuditFilter:
                 async for path, relative in iter_in_slices(engine, relative_paths.items()):
                     if not path_filter.is_denied(relative):
                         denied_paths.remove(path)
-            await engine.scans.wait_for_turn()
+            await engine.scans.yield_to_others()
         return denied_paths

@@ -80,7 +80,7 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     device = core.audit_manager.table.all().get(query.device)
     if device is None:
         return SearchResult(error="the device is not enabled on this node")
-    device, directories = core.audit_manager.rules.resolve_device(device)
+    device, directories = core.audit_manager.restrictions.resolve_device(device)
     return await core.components.long_work_pool.run(search_device, device, directories, query)
 
 
@@ -216,7 +216,7 @@ PATHS: Final = (
         },
         update=find_entries,
         sudo=True,
-        where=Where.OWN,
+        where=Where.LOCAL,
         response_fields={
             "device": Text("The device that was searched."),
             "entries": AnyValue("The requests, newest first, with time, caller, remote address and outcome."),

@@ -65,7 +65,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "last_snapshot_error": outcome.error,
             "last_snapshot_url": outcome.url,
             "next_snapshot_start": _format_time(compute_next_start(schedule, outcome, engine.components.now())),
-            "snapshot_start": _format_time(attempt.started if attempt is not None else 0),
+            "snapshot_start": _format_time(attempt.started_at if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
             "verified_time": _format_time(outcome.verified_at),
             "verified_result": outcome.verified_result,

@@ -35,7 +35,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
 
 async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:
     """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
-    await require_raft_cluster(engine).ca_store.replace()
+    await require_raft_cluster(engine).ca_store.start_rotation()
 
 
 PATHS = (

@@ -19,7 +19,7 @@ GZIP = "application/gzip"
 
 def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
     """Return the component that saves and restores snapshots. Raises UnsupportedPath with single-node storage."""
-    snapshot_services = engine.core.cluster.archives
+    snapshot_services = engine.core.cluster.snapshot_services
     if snapshot_services is None:
         raise UnsupportedPath
     return snapshot_services
@@ -60,7 +60,7 @@ PATHS = (
         "storage/raft/snapshot",
         read=save_snapshot,
         update=restore_snapshot,
-        where=Where.OWN,
+        where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         on_secondary_write=OnSecondary.NO_REDIRECT,
         upload=True,
@@ -74,7 +74,7 @@ PATHS = (
     Path(
         "storage/raft/snapshot-force",
         update=force_restore_snapshot,
-        where=Where.OWN,
+        where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         on_secondary_write=OnSecondary.NO_REDIRECT,
         upload=True,
@@ -85,7 +85,7 @@ PATHS = (
     Path(
         "storage/raft/snapshot-verify",
         update=verify_snapshot,
-        where=Where.OWN,
+        where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         upload=True,
         streams=True,

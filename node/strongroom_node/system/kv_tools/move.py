@@ -30,7 +30,7 @@ from strongroom_node.system.kv_tools.location import (
 )
 from strongroom_node.system.kv_tools.move_access import MoveAuthorizer, SecretTraits
 from strongroom_node.system.kv_tools.move_readers import compare_readers
-from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, Position, decrypt_cursor, encrypt_cursor
+from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, ScanPosition, decrypt_cursor, encrypt_cursor
 from strongroom_storage.entry import TRANSACTION_BYTES_MAX
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -141,7 +141,9 @@ class _Move:
         if packed is None:
             return None
         secret, target_name = record.decode_secret(packed), self.target.name + name[len(self.source.name) :]
-        traits = SecretTraits(secret.current > 1, secret.has_deleted_versions(self._now), secret.has_own_metadata())
+        traits = SecretTraits(
+            secret.current_version > 1, secret.has_deleted_versions(self._now), secret.has_own_metadata()
+        )
         self.authorizer.require(name, target_name, traits)
         self.target.require_storable(target_name)
         if self.mover.is_same_mount and self.source.contains(target_name):
@@ -204,8 +206,10 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     move = _Move(caller, source, target)
     move.authorizer.require_locations()
     key = components.tokens.derive_key(KEY_PURPOSE)
-    binding = msgspec.json.encode([request.token, source.path, target.path, move.mover.is_copy, move.is_batched])
-    after = decrypt_cursor(key, binding, cursor).name if (cursor := request.get("after", "")) else ""
+    associated_data = msgspec.json.encode(
+        [request.token, source.path, target.path, move.mover.is_copy, move.is_batched]
+    )
+    after = decrypt_cursor(key, associated_data, cursor).name if (cursor := request.get("after", "")) else ""
     await engine.scans.run_steps(move.scan(after))
     if not after and not move.size.secrets + move.copied_count:
         raise NotFound(source.describe_absence())
@@ -227,7 +231,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
             move.write(tx)
         await tx.commit()
     if is_partial:
-        data["next"] = encrypt_cursor(key, binding, Position(name=move.items[-1].name))
+        data["next"] = encrypt_cursor(key, associated_data, ScanPosition(name=move.items[-1].name))
     version_count = sum(len(item.secret.versions) for item in move.items)
     return Response(data={**data, "secrets": len(move.items), "versions": version_count})
 

@@ -9,7 +9,7 @@ from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.visibility import Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.kv_tools.location import KVCaller, KVLocation
-from strongroom_node.system.policy_parsing import parse_policies, run_by_size
+from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -86,9 +86,9 @@ async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> lis
     """Compile the policies that may grant something below one of the folders. No ACL is cached, or evicted."""
     components, readers = engine.components, []
     for name in components.policies.list_names():
-        await engine.scans.wait_for_turn()
+        await engine.scans.yield_to_others()
         policies = await parse_policies(engine, components.policies.load_policies((name,)))
-        acl = await run_by_size(engine, policies, compile_policies, policies, components.now())
+        acl = await run_in_thread_if_large(engine, policies, compile_policies, policies, components.now())
         if not acl.is_root and any(map(acl.may_grant_below, folders)):
             readers.append(_PolicyAccessChange(name, acl))
     return readers

@@ -21,7 +21,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, Position, decrypt_cursor, encrypt_cursor
+from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, ScanPosition, decrypt_cursor, encrypt_cursor
 from strongroom_node.system.self_service import authorize_self_service
 from strongroom_storage.errors import KeyTooLong
 from strongroom_storage.view import StorageView
@@ -50,22 +50,22 @@ class _Query:
     where: dict[str, str]
 
 
-Describe = Callable[[Mount, StorageView, str, Visibility], dict[str, Any] | None]
+DescribeSecret = Callable[[Mount, StorageView, str, Visibility], dict[str, Any] | None]
 """Formats a visible secret, given its mount's view and its name, or returns None to leave it out."""
 
 
 class _Search:
     """The scan of one request."""
 
-    def __init__(self, engine: "SystemEngine", acl: ACL, query: _Query, limit: int, describe: Describe) -> None:
+    def __init__(self, engine: "SystemEngine", acl: ACL, query: _Query, limit: int, describe: DescribeSecret) -> None:
         self._describe = describe
         self.results: list[dict[str, Any]] = []
         self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
         self._deadline = engine.components.now() + DEADLINE_SECONDS
-        self._last_visible: Position | None = None
+        self._last_visible: ScanPosition | None = None
         self._has_progress = self._is_full = False
 
-    async def run(self, start: Position) -> Position | None:
+    async def run(self, start: ScanPosition) -> ScanPosition | None:
         """Collect the results after `start`. Return the position at which to continue, or None at the end."""
         for path, mount in sorted(self._engine.components.mounts.all().items()):
             is_selected = path.startswith(self._query.path) or self._query.path.startswith(path)
@@ -75,7 +75,7 @@ class _Search:
                     return position
         return None
 
-    async def _scan_mount(self, mount: Mount, after: str) -> Position | None:
+    async def _scan_mount(self, mount: Mount, after: str) -> ScanPosition | None:
         components, folder = self._engine.components, self._query.path[len(mount.path) :]
         secret_filter = SecretFilter(self._acl, mount.path, is_versioned=is_versioned_mount(mount), start=folder)
         if secret_filter.find_hidden_folder(folder) is not None:
@@ -87,7 +87,7 @@ class _Search:
         while True:
             if self._has_progress and components.now() >= self._deadline:
                 # A visible position reveals nothing about hidden names, even if the cursor is used as an oracle.
-                return self._last_visible or Position(mount.path, after)
+                return self._last_visible or ScanPosition(mount.path, after)
             self._has_progress = True
             try:
                 names = list_secret_names(view, folder, after, SLICE_NAMES)
@@ -123,7 +123,7 @@ class _Search:
                 last_visible = name
         finally:
             if last_visible:
-                self._last_visible = Position(mount.path, last_visible)
+                self._last_visible = ScanPosition(mount.path, last_visible)
 
 
 def _matches_patterns(path: str, patterns: list[list[str]]) -> bool:
@@ -143,16 +143,16 @@ def _describe_match(
 ) -> dict[str, Any] | None:
     """Format a result, or return None if `where` excludes it. Metadata that the caller cannot read is absent."""
     secret = read_secret_metadata(view, name) if visibility is Visibility.METADATA else None
-    custom_metadata = {} if secret is None else secret.custom or {}
+    custom_metadata = {} if secret is None else secret.custom_metadata or {}
     if not where.items() <= custom_metadata.items():
         return None
-    version = None if secret is None else secret.get_version(secret.current)
+    version = None if secret is None else secret.get_version(secret.current_version)
     return {
         "path": mount.path + name,
         "mount": mount.path,
         "name": name,
         "kv_version": 2 if is_versioned_mount(mount) else 1,
-        "version": None if secret is None or version is None else secret.current,
+        "version": None if secret is None or version is None else secret.current_version,
         "updated_time": None if version is None else format_micros(version.created),
         "deleted": None if version is None else version.is_deleted_or_destroyed(micros(now())),
     }
@@ -175,7 +175,7 @@ def parse_limit(request: Request) -> int:
 
 
 async def scan_secrets(
-    engine: "SystemEngine", request: Request, acl: ACL, describe: Describe
+    engine: "SystemEngine", request: Request, acl: ACL, describe: DescribeSecret
 ) -> tuple[list[dict[str, Any]], str]:
     """Describe one page of the secrets that an ACL may see, and return the next cursor.
 
@@ -187,11 +187,11 @@ async def scan_secrets(
         raise BadRequest("path must not contain control characters")
     query = _Query(tuple(request.get("text", "").casefold().split()), path and path + "/", request.get("where", {}))
     key = engine.components.tokens.derive_key(KEY_PURPOSE)
-    binding = msgspec.json.encode([request.token, query], order="sorted")
-    start = decrypt_cursor(key, binding, cursor) if (cursor := request.get("after", "")) else Position()
+    associated_data = msgspec.json.encode([request.token, query], order="sorted")
+    start = decrypt_cursor(key, associated_data, cursor) if (cursor := request.get("after", "")) else ScanPosition()
     search = _Search(engine, acl, query, limit, describe)
     position = await search.run(start)
-    return search.results, "" if position is None else encrypt_cursor(key, binding, position)
+    return search.results, "" if position is None else encrypt_cursor(key, associated_data, position)
 
 
 PATHS: Final = (

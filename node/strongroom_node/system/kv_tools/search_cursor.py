@@ -23,7 +23,7 @@ _NAME_BYTES: Final = 512
 """Longer than any storage key. No key contains NUL, which is the padding."""
 
 
-class Position(NamedTuple):
+class ScanPosition(NamedTuple):
     """The last name that a scan has covered, relative to its mount. For an undo, `counts` describes the work left."""
 
     mount: str = ""
@@ -31,18 +31,18 @@ class Position(NamedTuple):
     counts: tuple[int, ...] = ()
 
 
-def encrypt_cursor(key: bytes, query: bytes, position: Position) -> str:
-    """Return the cursor that continues `query` after a position."""
+def encrypt_cursor(key: bytes, associated_data: bytes, position: ScanPosition) -> str:
+    """Return the cursor that continues a scan after a position. `associated_data` encodes the query."""
     plaintext = position.name.encode().ljust(_NAME_BYTES, b"\0") + position.mount.encode()
     plaintext += b"".join(b"\0%016d" % count for count in position.counts)
-    return base64.urlsafe_b64encode(AESSIV(key).encrypt(plaintext, [query])).decode()
+    return base64.urlsafe_b64encode(AESSIV(key).encrypt(plaintext, [associated_data])).decode()
 
 
-def decrypt_cursor(key: bytes, query: bytes, cursor: str) -> Position:
+def decrypt_cursor(key: bytes, associated_data: bytes, cursor: str) -> ScanPosition:
     """Return a cursor's position. Raises BadRequest."""
     try:
-        plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [query])
+        plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [associated_data])
     except (InvalidTag, binascii.Error, ValueError):
         raise BadRequest('"after" is not a valid cursor for this query and token; restart without it') from None
     mount, *counts = plaintext[_NAME_BYTES:].decode().split("\0")
-    return Position(mount, plaintext[:_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))
+    return ScanPosition(mount, plaintext[:_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))

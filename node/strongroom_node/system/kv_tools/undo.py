@@ -37,7 +37,7 @@ from strongroom_node.system.kv_tools.location import (
 from strongroom_node.system.kv_tools.search_cursor import (
     CURSOR_CHARACTERS_MAX,
     KEY_PURPOSE,
-    Position,
+    ScanPosition,
     decrypt_cursor,
     encrypt_cursor,
 )
@@ -105,7 +105,9 @@ class FolderUndo:
         self._folder_problems: set[str] = set()
         """Denials whose secrets must not be named."""
         self._key = components.tokens.derive_key(KEY_PURPOSE)
-        self._binding = msgspec.json.encode([caller.request.token, location.engine.mount.uuid, location.path, time])
+        self._associated_data = msgspec.json.encode(
+            [caller.request.token, location.engine.mount.uuid, location.path, time]
+        )
         self._start = self._parse_cursor()
         if location.is_folder:
             caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
@@ -118,7 +120,7 @@ class FolderUndo:
             return None
         if not request.get("partial") or request.get("dry_run"):
             raise BadRequest('"after" requires "partial", and cannot be combined with "dry_run"')
-        position = decrypt_cursor(self._key, self._binding, cursor)
+        position = decrypt_cursor(self._key, self._associated_data, cursor)
         return _Continuation(position.name, *position.counts)
 
     def _build_cursor(self) -> str:
@@ -127,8 +129,8 @@ class FolderUndo:
             return ""
         name = self._changes[-1].name
         later_trash = {path: key for path, key in self._trash_keys.items() if path > name}
-        position = Position("", name, (self._remaining_count, bool(later_trash)))
-        cursor = encrypt_cursor(self._key, self._binding, position)
+        position = ScanPosition("", name, (self._remaining_count, bool(later_trash)))
+        cursor = encrypt_cursor(self._key, self._associated_data, position)
         if later_trash:
             self._scans.save_index(cursor, later_trash)
         return cursor
@@ -229,7 +231,7 @@ class FolderUndo:
     def _add_plan(self, undo: SecretUndo) -> None:
         """Add a plan as a change or as a problem."""
         # An old value must be readable for the caller, or another of its tokens could read it as the latest one.
-        reads = [_READ_ACCESS] if undo.plan.restore or undo.plan.step is VersionAction.ROLL_BACK else []
+        reads = [_READ_ACCESS] if undo.plan.restore_source or undo.plan.action is VersionAction.ROLL_BACK else []
         name = undo.name
         if (reason := self._find_denial(name, reads + self._list_accesses(undo))) is not None:
             self._add_problem(name, UndoProblem.DENIED, reason)
@@ -247,14 +249,14 @@ class FolderUndo:
     def _list_accesses(self, undo: SecretUndo) -> list[tuple[Operation, str]]:
         """Return the operation and API prefix of each write that would make the same change by hand."""
         plan, secret = undo.plan, undo.secret
-        accesses = [*_RESTORE_ACCESSES] if plan.restore else []
-        if plan.step is VersionAction.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
+        accesses = [*_RESTORE_ACCESSES] if plan.restore_source else []
+        if plan.action is VersionAction.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
             version = secret.get_version(plan.version)
             if version is not None and version.is_deleted(self._location.engine.now()):
                 accesses.append(_STEP_ACCESSES[VersionAction.UNDELETE])
-        if plan.step:
-            accesses.append(_STEP_ACCESSES[plan.step])
-        if plan.restores_metadata or (plan.restore and secret is not None and secret.has_own_metadata()):
+        if plan.action:
+            accesses.append(_STEP_ACCESSES[plan.action])
+        if plan.restores_metadata or (plan.restore_source and secret is not None and secret.has_own_metadata()):
             accesses.append(_METADATA_ACCESS)
         return list(dict.fromkeys(accesses))
 
@@ -305,10 +307,12 @@ class FolderUndo:
         plan, secret = undo.plan, undo.secret
         return {
             "path": self._location.engine.mount.path + undo.name,
-            "restored_from": plan.restore.value or None,
-            "action": plan.step.value or None,
+            "restored_from": plan.restore_source.value or None,
+            "action": plan.action.value or None,
             "version": plan.version or None,
-            "new_version": secret.current + 1 if secret is not None and plan.step is VersionAction.ROLL_BACK else None,
+            "new_version": secret.current_version + 1
+            if secret is not None and plan.action is VersionAction.ROLL_BACK
+            else None,
             "from_snapshot": plan.is_from_snapshot,
             "custom_metadata": plan.restores_metadata,
         }

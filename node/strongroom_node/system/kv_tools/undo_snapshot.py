@@ -85,7 +85,7 @@ PATHS: Final = (
         "undo/snapshot",
         fields=FIELDS,
         update=undo_from_snapshot,
-        where=Where.OWN,
+        where=Where.LOCAL,
         sudo=True,
         response_fields=RESPONSE_FIELDS,
         unaudited_fields=UNAUDITED_FIELDS,

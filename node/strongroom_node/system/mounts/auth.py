@@ -11,9 +11,9 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.mounts.engines import declare_auth_tune
 from strongroom_node.system.mounts.entries import (
     ENABLE_FIELDS,
+    build_ignored_settings_response,
     build_mount_entry,
     describe_mount,
-    list_ineffective_setting_warnings,
 )
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
         raise BadRequest("token credential backend cannot be instantiated")
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=True)
     await engine.mount_manager.enable(mount)
-    return list_ineffective_setting_warnings(engine.components, mount, request.fields)
+    return build_ignored_settings_response(engine.components, mount, request.fields)
 
 
 async def disable_method(engine: "SystemEngine", request: Request) -> None:

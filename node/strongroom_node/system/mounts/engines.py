@@ -13,11 +13,11 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.mounts.entries import (
     ENABLE_FIELDS,
     TUNE_FIELDS,
+    build_ignored_settings_response,
     build_mount_entry,
     build_tuned_entry,
     describe_mount,
     describe_tune,
-    list_ineffective_setting_warnings,
 )
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -49,7 +49,7 @@ async def enable_mount(engine: "SystemEngine", request: Request) -> Response | N
     """Mount a secrets engine."""
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=False)
     await engine.mount_manager.enable(mount)
-    return list_ineffective_setting_warnings(engine.components, mount, request.fields)
+    return build_ignored_settings_response(engine.components, mount, request.fields)
 
 
 async def disable_mount(engine: "SystemEngine", request: Request) -> None:
@@ -94,7 +94,7 @@ async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> R
     tuned = build_tuned_entry(engine.components, mount, request.fields)
     if tuned != mount:
         await engine.mount_manager.tune(mount, tuned)
-    return list_ineffective_setting_warnings(engine.components, tuned, request.fields)
+    return build_ignored_settings_response(engine.components, tuned, request.fields)
 
 
 def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:

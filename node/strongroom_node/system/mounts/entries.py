@@ -275,8 +275,8 @@ def _parse_options(options: dict[str, Any]) -> dict[str, str]:
     return {str(name): str(value) for name, value in options.items()}
 
 
-def list_ineffective_setting_warnings(components: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
-    """Return warnings for the settings of an enable or tune request that this mount ignores.
+def build_ignored_settings_response(components: Components, mount: Mount, fields: dict[str, Any]) -> Response | None:
+    """Return a response that warns of the enable or tune settings that this mount ignores, or None.
 
     The pipeline warns about top-level `Ignored` fields, but does not inspect nested maps.
     """

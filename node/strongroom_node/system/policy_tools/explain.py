@@ -91,7 +91,7 @@ class _Subject:
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class RoutedQuery:
     """The request to explain. `route` is None if no mount serves the path, or the caller may not know of it."""
 
     query: Query
@@ -154,17 +154,17 @@ def parse_query(request: Request) -> Query:
     return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
 
 
-def route_query(components: Components, query: Query, caller_acl: ACL | None = None) -> Target:
+def route_query(components: Components, query: Query, caller_acl: ACL | None = None) -> RoutedQuery:
     """Route a query as the pipeline would. A mount that `caller_acl` may not see is treated as absent."""
     operations, path = query.operations, query.path
     route = _find_route(components, path, caller_acl)
     if route is None:
-        return Target(query)
+        return RoutedQuery(query)
     if route.mount.config.trim_request_trailing_slashes:
         query = replace(query, path=trim_trailing_slash(path, operations[0]))
     match = route.match(query.path[len(route.mount.path) :], operations[-1])
     if match is None:
-        return Target(query, route)
+        return RoutedQuery(query, route)
     declaration = match[0]
     if declaration.exists is None and operations[0] in _WRITE_OPERATIONS:
         operations = (Operation.UPDATE,)  # without an existence check, every write is an update
@@ -172,7 +172,7 @@ def route_query(components: Components, query: Query, caller_acl: ACL | None = N
     query = replace(
         query, operations=operations, fields=declaration.fields, needs_sudo=declaration.sudo, spelling=spelling
     )
-    return Target(query, route, declaration)
+    return RoutedQuery(query, route, declaration)
 
 
 def _find_route(components: Components, path: str, caller_acl: ACL | None) -> Route | None:
@@ -287,7 +287,9 @@ def _explain_layers(
     return nested, apply_grant(replace(explanation, condition_rules=condition_rules), nested, query), namespace
 
 
-def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozenset[str], now: float) -> dict[str, Any]:
+def _compile_and_explain(
+    subject: _Subject, target: RoutedQuery, caller_paths: frozenset[str], now: float
+) -> dict[str, Any]:
     """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
     query, declaration = target.query, target.declaration
     acl, explanation, namespace = _explain_layers(subject, query, caller_paths, now)
@@ -320,19 +322,19 @@ def _compile_and_explain(subject: _Subject, target: Target, caller_paths: frozen
     }
 
 
-def has_api_prefix(target: Target) -> bool:
+def has_api_prefix(target: RoutedQuery) -> bool:
     """Return whether the path was copied from a URL with its `/v1/`, and no mount is named `v1`."""
     return target.route is None and target.query.path.startswith("v1/")
 
 
-def lacks_kv_prefix(target: Target) -> bool:
+def lacks_kv_prefix(target: RoutedQuery) -> bool:
     """Return whether the path names a KV v2 secret as the `kv` commands do, without `data/` or `metadata/`."""
     if target.route is None or not is_versioned_mount(target.route.mount):
         return False
     return target.query.path[len(target.route.mount.path) :].partition("/")[0] not in (*VERSIONED_PREFIXES, "config")
 
 
-def _build_hints(acl: ACL, target: Target, decisions: dict[str, bool]) -> list[str]:
+def _build_hints(acl: ACL, target: RoutedQuery, decisions: dict[str, bool]) -> list[str]:
     hints = []
     if len(set(decisions.values())) > 1:
         hints.append('A write needs "create" if nothing exists at the path yet, and "update" otherwise.')

@@ -32,7 +32,7 @@ _GROUP_MAPPINGS: Final = ("groups/", "map/teams/")
 """Paths that map an external group to policies. A token does not record its groups, so their use is unknown."""
 
 
-class Holder(NamedTuple):
+class PolicyHolder(NamedTuple):
     """A role, user, group or entity. `path` is its API path, and `usage_key` identifies its callers if known."""
 
     kind: str
@@ -59,7 +59,7 @@ async def is_policy_held(engine: "SystemEngine", request: Request, name: str) ->
 
 async def iter_holders(
     engine: "SystemEngine", request: Request, granting_policies: Collection[str], *, with_globs: bool = True
-) -> AsyncGenerator[Holder, None]:
+) -> AsyncGenerator[PolicyHolder, None]:
     """Yield the roles, users, groups and entities to which one of `granting_policies` is directly attached."""
     if not (policy_names := frozenset(granting_policies)):
         return
@@ -67,19 +67,19 @@ async def iter_holders(
         names = _list_role_policies(values, granting_policies, with_globs=with_globs)
         if not policy_names.isdisjoint(names):
             is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
-            yield Holder("auth", path, names, None if is_group else (mount.path, name.lower()))
+            yield PolicyHolder("auth", path, names, None if is_group else (mount.path, name.lower()))
     identity = engine.components.identity
     async for record in _iter_records(identity.view.within(keys.GROUP)):
         group = decode_group(record)
         if not policy_names.isdisjoint(group.policies or ()):
             ancestors = map(identity.get_group, groups.list_ancestors(identity.view, [group.id]))
             names = _list_group_policies([group, *ancestors])
-            yield Holder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
+            yield PolicyHolder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
     async for record in _iter_records(identity.view.within(keys.ENTITY)):
         entity = decode_entity(record)
         if not policy_names.isdisjoint(entity.policies) and not entity.disabled:
             names = identity.get_policies(entity.id)
-            yield Holder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
+            yield PolicyHolder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
 
 
 def _list_role_policies(

@@ -32,13 +32,13 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
-from strongroom_node.system.policy_parsing import parse_policies, run_by_size
+from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
 from strongroom_node.system.policy_tools.explain import (
     BODY_BYTES_MAX,
     DENIABLE_PATHS,
     PATH_CHARACTERS_MAX,
     PROPOSED_POLICIES_MAX,
-    Target,
+    RoutedQuery,
     lacks_kv_prefix,
     parse_proposed_policies,
     route_query,
@@ -125,7 +125,7 @@ class _PolicyCompiler:
             if len(self._policy_sets) >= POLICY_SETS_MAX:
                 self._policy_sets.clear()
             policy_set = self._policy_sets[names] = PolicySet(await parse_policies(self._engine, list(stored.values())))
-            acl = await run_by_size(
+            acl = await run_in_thread_if_large(
                 self._engine, policy_set.policies, policy_set.compile_acl, identity, components.now()
             )
         else:
@@ -141,7 +141,7 @@ def _is_entity_rejected(engine: "SystemEngine", caller: Caller) -> bool:
     return bool(caller.entity_id) and not engine.components.identity.is_active(caller.entity_id)
 
 
-def _route_counter(engine: "SystemEngine", key: CounterKey) -> Target:
+def _route_counter(engine: "SystemEngine", key: CounterKey) -> RoutedQuery:
     path = key.path if key.kind is PathKind.EXACT else key.path + _ANY_NAME
     return route_query(engine.components, Query((_OPERATIONS[key.operation],), path))
 
@@ -239,18 +239,18 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     if any(key.caller == GUEST for key in counters):
         query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
     evaluation = _PolicyEvaluation(
-        query, proposed, await run_by_size(engine, before + after, list_changed_patterns, before, after)
+        query, proposed, await run_in_thread_if_large(engine, before + after, list_changed_patterns, before, after)
     )
     await evaluation.run(counters, has_explicit_requests=has_explicit_requests)
     changes = []
     for change in evaluation.rank_changes(limit):
-        await engine.scans.wait_for_turn()
+        await engine.scans.yield_to_others()
         changes.append(await evaluation.describe_change(*change))
     unknown_policies = [  # supplied requests arrive in many batches, and show the holders themselves
         {"name": name, "is_held": not has_explicit_requests and await is_policy_held(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
-    return query.respond(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)
+    return query.build_response(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)
 
 
 def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:
@@ -286,7 +286,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
     if _is_entity_rejected(engine, key.caller):
         return Explanation(Reason.ENTITY_DISABLED)
     target, (policies, identity, acl) = _route_counter(engine, key), await compiler.compile(key.caller)
-    explanation = await run_by_size(
+    explanation = await run_in_thread_if_large(
         engine, policies, explain, policies, target.query, identity, engine.components.now(), acl
     )
     is_exempt = target.declaration is not None and not target.declaration.needs_policy
@@ -326,12 +326,12 @@ async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
             most_frequent = heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests)
     compiler, denials = _PolicyCompiler(engine, {}), []
     for counter in heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests):
-        await engine.scans.wait_for_turn()
+        await engine.scans.yield_to_others()
         policies = {"policies": sorted(set(_list_policy_names(engine, counter[0].caller)))}
         denials.append(
             query.describe_counter(counter) | policies | await _describe_denial(engine, compiler, counter[0])
         )
-    return query.respond(totals=totals, denials=denials)
+    return query.build_response(totals=totals, denials=denials)
 
 
 PATHS: Final = (

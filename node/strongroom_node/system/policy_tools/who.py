@@ -16,7 +16,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
-from strongroom_node.system.policy_parsing import parse_policies, run_by_size
+from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
 from strongroom_node.system.policy_tools.explain import (
     API_PREFIX_HINT,
     REQUEST_FIELDS,
@@ -81,7 +81,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
                 }
             )
     top_callers = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
-    return usage.respond(
+    return usage.build_response(
         path=query.path,
         policies=[_describe_policy(engine, policies[name], access, query) for name, access in access_by_policy.items()],
         holders=holders,
@@ -125,10 +125,10 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
     """Return the policies that have a rule for the path, reduced to those rules. No ACL is cached, or evicted."""
     policies = {}
     for name in engine.components.policies.list_names():
-        await engine.scans.wait_for_turn()
+        await engine.scans.yield_to_others()
         stored = engine.components.policies.load_policies((name,))
         for policy in await parse_policies(engine, stored):
-            reduced_policy = await run_by_size(engine, stored, reduce_policy, policy, query)
+            reduced_policy = await run_in_thread_if_large(engine, stored, reduce_policy, policy, query)
             if reduced_policy.rules:
                 policies[name] = reduced_policy
     return policies
@@ -139,11 +139,11 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 
 async def _load_callers(usage: UsageQuery, query: Query, seconds: float) -> dict[Owner, Total] | None:
     """Return the permitted requests by owner, or None if they are not known or may not be shown."""
-    if not usage.engine.components.usage.process.is_enabled:
+    if not usage.engine.components.usage.process_counters.is_enabled:
         usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
         return None
     await usage.start(seconds)
-    if not usage.paths.is_named_visible(query.path):  # the requests would reveal that something exists there
+    if not usage.paths.is_supplied_path_visible(query.path):  # the requests would reveal that something exists there
         usage.warnings.append("Requests are not shown, because the token may neither read this path nor list it.")
         return None
     operations = {*query.operations, *([WATCH] if Operation.READ in query.operations else [])}

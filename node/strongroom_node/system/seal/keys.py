@@ -171,7 +171,7 @@ PATHS = (
         on_secondary=OnSecondary.LOCAL,
         help="Decode a generated root token.",
     ),
-    Path("seal", update=seal_node, sudo=True, where=Where.OWN, on_secondary=OnSecondary.LOCAL, help="Seal the node."),
+    Path("seal", update=seal_node, sudo=True, where=Where.LOCAL, on_secondary=OnSecondary.LOCAL, help="Seal the node."),
     Path(
         "step-down",
         update=step_down,

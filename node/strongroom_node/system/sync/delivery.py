@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 OUTAGE_BACKOFF: Final = Backoff(1.0, 60.0)
 REJECTION_BACKOFF: Final = Backoff(10.0, 3600.0)
 RESEND_DELAY_SECONDS: Final = 600.0
-"""The clouds cannot fence a former leader or a delayed call. AWS rejects a signature after five minutes."""
+"""A destination cannot fence a former leader or a delayed call. AWS rejects a signature after five minutes."""
 ERROR_CHARACTERS_MAX: Final = 1024
 
 _log = structlog.get_logger("sync")
@@ -46,13 +46,13 @@ _log = structlog.get_logger("sync")
 def read_current_version(engine: KVEngine, path: str) -> tuple[bytes | None, float]:
     """Return a secret's current JSON, or None if it is deleted, and the time of its scheduled deletion, or 0."""
     secret = engine.get_secret(path)
-    version = secret.get_version(secret.current) if secret else None
+    version = secret.get_version(secret.current_version) if secret else None
     if secret is None or version is None or version.is_deleted_or_destroyed(engine.now()):
         return None, 0.0
-    body = engine.view.get(build_data_key(secret, secret.current))
+    body = engine.view.get(build_data_key(secret, secret.current_version))
     if body is None:  # must not count as a deletion
-        raise Internal(f"the data of version {secret.current} of {path} is missing")
-    return body, version.deleted / MICROSECONDS
+        raise Internal(f"the data of version {secret.current_version} of {path} is missing")
+    return body, version.deletion_time / MICROSECONDS
 
 
 def classify_error(error: Exception) -> tuple[SyncStatus, Backoff, str]:

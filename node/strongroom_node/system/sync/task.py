@@ -1,4 +1,4 @@
-"""The task of one destination, which processes its queue on the active node. Only this task calls the cloud."""
+"""The task of one destination, which processes its queue on the active node. Only this task calls its API."""
 
 import asyncio
 from collections.abc import Callable
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 CONCURRENT_DELIVERIES_MAX: Final = 8
-"""At 100 ms for each call, this stays near the clouds' quotas of 10 to 50 writes a second."""
+"""At 100 ms for each call, this stays near the cloud providers' quotas of 10 to 50 writes a second."""
 PAUSED_POLL_SECONDS: Final = 60.0
 """How often a destination with queued changes checks whether sync has been resumed."""
 

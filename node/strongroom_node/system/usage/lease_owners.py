@@ -26,7 +26,7 @@ from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.kv_tools.search_cursor import (
     CURSOR_CHARACTERS_MAX,
     KEY_PURPOSE,
-    Position,
+    ScanPosition,
     decrypt_cursor,
     encrypt_cursor,
 )
@@ -71,9 +71,9 @@ class _LeaseScan:
         self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
         self._owner_id: str = request.fields.get("owner", "")
         self._key = engine.components.tokens.derive_key(KEY_PURPOSE)
-        self._binding = msgspec.json.encode([request.token, "leases", self._owner_id])
+        self._associated_data = msgspec.json.encode([request.token, "leases", self._owner_id])
         cursor = request.get("after", "")
-        self._after = decrypt_cursor(self._key, self._binding, cursor).name if cursor else ""
+        self._after = decrypt_cursor(self._key, self._associated_data, cursor).name if cursor else ""
         self._is_full = False
 
     async def run(self, visit: Callable[[OwnedLease], bool]) -> dict[str, Any]:
@@ -90,7 +90,7 @@ class _LeaseScan:
             if len(lease_ids) < SLICE_LEASES and not self._is_full:
                 return {"hidden": self._hidden_count, "next": ""}
             if self._is_full or components.now() >= deadline:
-                cursor = encrypt_cursor(self._key, self._binding, Position(name=self._after))
+                cursor = encrypt_cursor(self._key, self._associated_data, ScanPosition(name=self._after))
                 page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
                 # Counting needs a pass over all keys, which is too expensive for a short page.
                 if is_first_page and (self._scanned_count >= LEASES_MAX or not self._is_full):

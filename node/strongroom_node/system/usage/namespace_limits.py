@@ -64,7 +64,7 @@ async def write_limits(engine: "SystemEngine", request: Request) -> None:
     for name in _LIMITS:
         if request.get(name, 0) < 0:
             raise BadRequest(f"{name} must not be negative; 0 means no limit")
-    await engine.descendants.change(
+    await engine.descendants.update_record(
         request.get("name"),
         lambda child: replace(child, limits=apply_request_fields(child.limits or _NO_LIMITS, request)),
     )
@@ -74,7 +74,7 @@ async def delete_limits(engine: "SystemEngine", request: Request) -> None:
     """Remove all limits of a child namespace."""
     child = engine.descendants.get_child(request.get("name"))
     if child is not None and not child.tainted:
-        await engine.descendants.change(child.name, lambda record: replace(record, limits=None))
+        await engine.descendants.update_record(child.name, lambda record: replace(record, limits=None))
 
 
 _LIMITS: Final[dict[str, Field]] = {

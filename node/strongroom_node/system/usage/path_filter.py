@@ -38,7 +38,7 @@ class PathFilter:
         """Return whether the caller may see a full API path that a tool has found."""
         return self._get_access(path).is_listable
 
-    def is_named_visible(self, path: str) -> bool:
+    def is_supplied_path_visible(self, path: str) -> bool:
         """Return whether the caller may see a path that it supplied itself, for which `read` is enough."""
         access = self._get_access(path)
         return access.is_listable or access.is_readable

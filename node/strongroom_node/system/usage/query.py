@@ -51,7 +51,7 @@ async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIte
     for item in items:
         yield item
         if time.perf_counter() >= deadline:
-            await engine.scans.wait_for_turn()
+            await engine.scans.yield_to_others()
             deadline = time.perf_counter() + SLICE_SECONDS
 
 
@@ -70,11 +70,11 @@ class UsageQuery:
     async def start(self, seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
         """Flush the counters of all nodes, and select the last `seconds`. Raises BadRequest."""
         usage = self.engine.components.usage
-        if not usage.process.is_enabled or usage.process.flush_cluster is None:
+        if not usage.process_counters.is_enabled or usage.process_counters.flush_cluster is None:
             raise BadRequest("requests are not counted, because the server has disable_usage_tracking = true")
         if not 0 < seconds <= seconds_max:
             raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
-        coverage = await usage.process.flush_cluster()
+        coverage = await usage.process_counters.flush_cluster()
         self.counting_since = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
         self.since = self.engine.components.now() - seconds
         if not self.counting_since:
@@ -116,7 +116,7 @@ class UsageQuery:
             "last_time": format_time(total.last_time),
         }
 
-    def respond(self, **data: Any) -> Response:
+    def build_response(self, **data: Any) -> Response:
         """Build the response, with the covered period and the warnings about it."""
         start = format_time(self.counting_since and max(self.counting_since, int(self.since)))
         return Response(data={"from": start, **data}, warnings=self.warnings)

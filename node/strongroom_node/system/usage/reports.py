@@ -117,7 +117,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
         }
         async for owner, activity in iter_in_slices(engine, top_callers)
     ]
-    return query.respond(callers=callers, total_callers=len(activities))
+    return query.build_response(callers=callers, total_callers=len(activities))
 
 
 def _weigh_activity(activity: _Activity) -> int:
@@ -218,7 +218,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
     def describe(mount: Mount, view: StorageView, name: str, visibility: Visibility) -> dict[str, Any] | None:
         last_read = get_last_read(SecretID(mount.accessor, name))
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
-        version = None if secret is None else secret.get_version(secret.current)
+        version = None if secret is None else secret.get_version(secret.current_version)
         write_time = 0 if version is None else version.created // MICROSECONDS
         arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # its earlier reads are not known
         if last_read >= cutoff or max(write_time, arrival_time) >= query.since:
@@ -232,14 +232,14 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
             "their paths. A listed secret may have been read."
         )
     results, cursor = await scan_secrets(engine, request, query.acl, describe)
-    return query.respond(counting_began=format_time(query.counting_since), results=results, next=cursor)
+    return query.build_response(counting_began=format_time(query.counting_since), results=results, next=cursor)
 
 
 async def erase_counters(engine: "SystemEngine", _request: Request) -> None:
     """Delete the stored usage data."""
     usage = engine.components.usage
-    if usage.process.is_enabled and usage.process.flush_cluster is not None:
-        await usage.process.flush_cluster()
+    if usage.process_counters.is_enabled and usage.process_counters.flush_cluster is not None:
+        await usage.process_counters.flush_cluster()
     await usage.erase()
 
 

@@ -52,7 +52,7 @@ async def report_requests(engine: "SystemEngine", request: Request) -> Response:
         {"time": format_time(start), **{name: totals[start, name] for name in ("requests", "denied", "logins")}}
         for start in starts
     ]
-    return query.respond(interval=interval, series=series)
+    return query.build_response(interval=interval, series=series)
 
 
 PATHS: Final = (

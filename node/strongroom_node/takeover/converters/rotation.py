@@ -41,12 +41,12 @@ def _read_duration(fields: JSONFields, name: str) -> float:
     return float(value) if value < NANOSECONDS else value / NANOSECONDS
 
 
-def schedule_rotation(mount: SourceMount, item: Item, task: str, name: str, at: float, system: str = "") -> None:
-    """Schedule a task and add it to the report, unless `at` is 0. An overdue task runs at activation."""
-    if at:
-        at = max(at, mount.conversion.now)
-        mount.engine.system.schedule(item.tx, task, name, at, system)
-        item.report_rotation(at)
+def schedule_rotation(mount: SourceMount, item: Item, task: str, name: str, due_at: float, system: str = "") -> None:
+    """Schedule a task and add it to the report, unless `due_at` is 0. An overdue task runs at activation."""
+    if due_at:
+        due_at = max(due_at, mount.conversion.now)
+        mount.engine.system.schedule(item.tx, task, name, due_at, system)
+        item.report_rotation(due_at)
 
 
 def schedule_root_rotation(mount: SourceMount, item: Item, schedule: RootSchedule) -> None:

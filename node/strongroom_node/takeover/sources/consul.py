@@ -13,7 +13,7 @@ import msgspec
 
 from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed, create_consul_agent
 from strongroom_node.sdk.web import WebClient, WebResponse
-from strongroom_node.sdk.web.response import WebTooLarge
+from strongroom_node.sdk.web.response import WebResponseTooLarge
 from strongroom_node.takeover.errors import TakeoverFailed
 
 T = TypeVar("T")
@@ -116,7 +116,7 @@ class _ConsulClient:
         try:
             response = self._send("PUT", "txn?consistent", body, _TRANSACTION_BYTES_MAX)
         except ConsulRequestFailed as error:
-            if len(keys) == 1 or not isinstance(error.__cause__, WebTooLarge):
+            if len(keys) == 1 or not isinstance(error.__cause__, WebResponseTooLarge):
                 raise
             yield from self.fetch_entries(keys[: len(keys) // 2])
             yield from self.fetch_entries(keys[len(keys) // 2 :])
@@ -135,7 +135,7 @@ class _ConsulClient:
         try:
             response = self._list(prefix, separator)
         except ConsulRequestFailed as error:
-            if isinstance(error.__cause__, WebTooLarge):
+            if isinstance(error.__cause__, WebResponseTooLarge):
                 return None
             if error.status == 400 and not prefix.decode(errors="replace").isprintable():
                 return []  # Consul rejects such a path, so Vault cannot have written it either

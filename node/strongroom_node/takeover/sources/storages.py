@@ -15,8 +15,8 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.sources.consul import read_consul
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
-Records = Generator[tuple[bytes, bytes], None, None]
-StorageReader = Callable[[Mapping[str, Any], Mapping[str, str], Runner], Records]
+RecordStream = Generator[tuple[bytes, bytes], None, None]
+StorageReader = Callable[[Mapping[str, Any], Mapping[str, str], Runner], RecordStream]
 """Takes the stanza's settings and the environment."""
 
 _PAGE_ROWS: Final = 64
@@ -27,7 +27,7 @@ _DEPTH_MAX: Final = 256
 """Each level holds a file descriptor. A key of more levels would exceed our 500 bytes."""
 
 
-def _read_file(settings: Mapping[str, Any], _environ: Mapping[str, str], _runner: Runner) -> Records:
+def _read_file(settings: Mapping[str, Any], _environ: Mapping[str, str], _runner: Runner) -> RecordStream:
     """Read the key `a/b` from the file `a/_b`."""
     if not settings.get("path"):
         raise TakeoverFailed('the old storage "file" has no path')
@@ -37,7 +37,7 @@ def _read_file(settings: Mapping[str, Any], _environ: Mapping[str, str], _runner
             yield from _read_tree(root / name, b"")
 
 
-def _read_tree(path: Path, prefix: bytes) -> Records:
+def _read_tree(path: Path, prefix: bytes) -> RecordStream:
     """Read a file, or a directory in the order of the file system, which needs no memory for its entries."""
     name = os.fsencode(path.name)
     if path.is_dir():
@@ -57,7 +57,7 @@ def _read_tree(path: Path, prefix: bytes) -> Records:
         yield prefix + name[1:], value
 
 
-def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner: Runner) -> Records:
+def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner: Runner) -> RecordStream:
     address = parse_connection_url(settings.get("connection_url", ""))
     connection = runner.run(postgresql.connect(address, address.servers[0], "strongroom takeover"))
 
@@ -87,7 +87,7 @@ def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], r
         connection.terminate()
 
 
-def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner: Runner) -> Records:
+def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner: Runner) -> RecordStream:
     names = (settings.get("database") or "vault", settings.get("table") or "vault")
     table = ".".join("`" + name.replace("`", "``") + "`" for name in names)
     connection = runner.run(mysql.connect(build_address(settings)))

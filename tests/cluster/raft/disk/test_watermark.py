@@ -63,8 +63,8 @@ def test_follower_recovers_lost_entries_from_the_same_leader(count: int, is_powe
     victim.crash(is_power_cut=is_power_cut)
     victim.disk.lose_end(min(count, len(victim.disk.entries)))
     victim.start()
-    assert victim.core.journal.acknowledged.is_missing is is_power_cut  # otherwise its store has applied them
-    assert world.run_for(1, lambda: not victim.core.journal.acknowledged.is_missing)
+    assert victim.core.journal.ack_watermark.has_missing_entries is is_power_cut  # otherwise its store has applied them
+    assert world.run_for(1, lambda: not victim.core.journal.ack_watermark.has_missing_entries)
     world.run_for(0.2)
     assert victim.core.journal.end == leader.journal.end
     assert serves_reads(world, victim.core)
@@ -87,7 +87,7 @@ def test_follower_that_lost_acknowledged_entries_does_not_vote_for_a_node_withou
     assert not serves_reads(world, victim.core)
     world.nodes[leader.name].start()
     assert wait_for_leader(world).name == leader.name
-    assert world.run_for(2, lambda: not victim.core.journal.acknowledged.is_missing)
+    assert world.run_for(2, lambda: not victim.core.journal.ack_watermark.has_missing_entries)
     world.check()
 
 
@@ -105,7 +105,7 @@ def test_lost_entries_count_toward_a_quorum_only_after_they_are_replicated_again
         1,
         lambda: (
             match_indexes.append(leader.raft.get_match_index(victim.name))
-            or not victim.core.journal.acknowledged.is_missing
+            or not victim.core.journal.ack_watermark.has_missing_entries
         ),
     )
     assert (
@@ -136,8 +136,8 @@ def test_lost_uncommitted_entries_are_superseded_by_a_new_leader() -> None:
     world.nodes[old_leader.name].start()
     wait_for_leader(world)
     victim.start()
-    assert victim.core.journal.acknowledged.is_missing
-    assert world.run_for(2, lambda: not victim.core.journal.acknowledged.is_missing)
+    assert victim.core.journal.ack_watermark.has_missing_entries
+    assert world.run_for(2, lambda: not victim.core.journal.ack_watermark.has_missing_entries)
     assert serves_reads(world, victim.core)
 
 
@@ -148,7 +148,7 @@ def test_killing_all_nodes_simultaneously_loses_no_acknowledged_entry() -> None:
         node.crash(is_power_cut=False)
     for node in world.nodes.values():
         node.start()
-        assert not node.core.journal.acknowledged.is_missing
+        assert not node.core.journal.ack_watermark.has_missing_entries
     wait_for_leader(world)
 
 
@@ -164,7 +164,7 @@ def sync(journal: RaftJournal) -> None:
 
 def test_watermark_is_updated_after_sync_truncation_and_restart_at_a_snapshot(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
-    assert journal.acknowledged.watermark == EMPTY_LOG_END
+    assert journal.ack_watermark.watermark == EMPTY_LOG_END
     for index in range(1, 11):
         journal.add(b"\x00x", index, 1)
     assert FileWatermark(tmp_path / "acknowledged").load() == (EMPTY_LOG_END, 0)
@@ -191,7 +191,7 @@ def test_interrupted_truncation_leaves_no_watermark_beyond_the_journal(tmp_path:
     work = journal.take_unwritten()
     journal.write(work._replace(steps=work.steps[:1]))
     journal.close()
-    assert not open_journal(tmp_path).acknowledged.is_missing
+    assert not open_journal(tmp_path).ack_watermark.has_missing_entries
 
 
 @pytest.mark.integration
@@ -204,12 +204,12 @@ def test_loss_of_the_newest_segment_is_detected(tmp_path: Path) -> None:
     max((tmp_path / "journal").glob("*.log")).unlink()
     reopened = open_journal(tmp_path)
     assert reopened.last_index < 39
-    assert reopened.acknowledged.is_missing
+    assert reopened.ack_watermark.has_missing_entries
     for index in range(reopened.last_index + 1, 40):
-        assert reopened.acknowledged.is_missing
+        assert reopened.ack_watermark.has_missing_entries
         reopened.add(b"\x00x", index, 1)
         sync(reopened)
-    assert not reopened.acknowledged.is_missing
+    assert not reopened.ack_watermark.has_missing_entries
 
 
 @pytest.mark.integration
@@ -289,7 +289,7 @@ async def test_follower_with_a_real_store_recovers_from_journal_loss(cluster, lo
                 await cluster.start(name)
             return
     restarted = await cluster.start(name, bootstrap=False)
-    await wait_until(lambda: not restarted.log.lacks_acknowledged and restarted.applied_index >= last_index)
+    await wait_until(lambda: not restarted.log.lacks_acknowledged_entries and restarted.applied_index >= last_index)
     assert await restarted.log.read_index() >= last_index
     assert read(restarted, 59) is not None
     await cluster.kill(third)
@@ -337,17 +337,17 @@ def test_watermark_of_missing_entries_is_not_lowered_until_the_log_reaches_it(tm
     for end in (LogEnd(2, 9), LogEnd(1, 99)):
         watermark.advance(end)
         watermark.restart(end)
-        assert watermark.is_missing
+        assert watermark.has_missing_entries
         assert mark.load()[0] == LogEnd(2, 10)
     watermark.restart(LogEnd(2, 10))
     watermark.close()
-    assert not watermark.is_missing
+    assert not watermark.has_missing_entries
 
 
 def test_node_that_lacks_acknowledged_entries_grants_no_vote_and_does_not_campaign() -> None:
     paused = PausedCluster()
     node, candidate = paused.followers
-    node.journal.acknowledged.is_missing = True
+    node.journal.ack_watermark.has_missing_entries = True
     node.receive(paused.leader.name, wire.TimeoutNow(paused.term))
     node.pump()
     assert node.raft.term == paused.term

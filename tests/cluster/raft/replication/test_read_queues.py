@@ -107,7 +107,7 @@ def test_snapshot_transfer_advances_only_on_a_new_acknowledgement() -> None:
     outgoing.acknowledge(0)
     for _ in range(8):
         outgoing.count_round()
-    assert (outgoing.sent, outgoing.confirmed) == (0, 0)
+    assert (outgoing.sent_bytes, outgoing.acked_bytes) == (0, 0)
 
 
 def test_connection_rejections_are_counted_and_their_logging_is_rate_limited() -> None:

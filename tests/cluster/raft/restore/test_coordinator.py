@@ -43,7 +43,7 @@ class RestoreRequest:
         self.reason = ""
         world._archives[stage] = ARCHIVE
         node.disk.stages[stage] = msgpack.packb({**ARCHIVE, "large": "x" * 30})
-        node.core.restoration.begin(stage, self.results.append, self.appended, self.failed)
+        node.core.restore_coordinator.begin(stage, self.results.append, self.appended, self.failed)
 
     def appended(self, index: int) -> None:
         self.index = index
@@ -77,7 +77,7 @@ def test_restore_replaces_the_state_on_every_node_at_one_index(nodes: int) -> No
         assert read_registers(node) == ARCHIVE
         assert {index for _, index in node.machine.registers.values()} == {restore.index}
         assert not node.disk.stages
-        assert not node.core.restoration.is_in_progress
+        assert not node.core.restore_coordinator.is_in_progress
     assert write(leader_node, 7) == []
     world.run_for(0.2)
     assert all(read_registers(node) == {**ARCHIVE, "r0": 7} for node in world.nodes.values())
@@ -107,7 +107,7 @@ def test_restore_needs_the_leader_a_staged_state_and_no_other_restore() -> None:
     world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     with pytest.raises(ProposalRejected, match="no snapshot is staged"):
-        leader_node.core.restoration.begin(STAGE, print, print, print)
+        leader_node.core.restore_coordinator.begin(STAGE, print, print, print)
     RestoreRequest(world, leader_node)
     with pytest.raises(ProposalRejected, match="another"):
         RestoreRequest(world, leader_node, STAGE[::-1])
@@ -265,7 +265,7 @@ def test_unused_staged_state_is_deleted(monkeypatch: pytest.MonkeyPatch) -> None
     follower = next(node for node in world.nodes.values() if node is not leader_node)
     while STAGE not in follower.disk.stages:
         world.run_for(0.0002)
-    leader_node.core.restoration.abort("an operator changed her mind")
+    leader_node.core.restore_coordinator.abort("an operator changed her mind")
     assert restore.reason == "an operator changed her mind" or restore.index
     if not restore.index:
         world.run_for(0.1)
@@ -302,7 +302,7 @@ def test_stage_messages_of_another_term_or_node_are_ignored() -> None:
         follower.core.receive(leader_node.name, message)
     other = next(node for node in world.nodes.values() if node not in (leader_node, follower))
     follower.core.receive(other.name, wire.StagePart(term, STAGE, 0, b"x", False, 1))
-    assert follower.core.restoration._incoming is None
+    assert follower.core.restore_coordinator._incoming is None
     assert follower.core.failure is None
 
 
@@ -362,7 +362,7 @@ def test_restore_entry_is_appended_once_a_majority_of_voters_has_staged_the_snap
         acknowledge_stage(paused, follower)
     assert restore.index == paused.index + 1
     for follower in paused.followers:
-        assert paused.leader.restoration.may_send(follower.name, restore.index) == (
+        assert paused.leader.restore_coordinator.may_send(follower.name, restore.index) == (
             follower in paused.followers[:needed]
         )
 

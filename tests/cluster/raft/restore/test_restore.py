@@ -44,9 +44,9 @@ async def stage(store, data, name=STAGE):
     """Stage an archive on a thread, as a node does, so that heartbeats continue."""
 
     def build():
-        file = store.stages.directory / staging.UPLOAD
+        file = store.stages.directory / staging.UPLOAD_FILE
         file.write_bytes(data)
-        draft = StageDraft(store.stages.directory, staging.BUILT)
+        draft = StageDraft(store.stages.directory, staging.UNPACKED_DRAFT)
         unpack_archive(file, draft, RestoreContext(ROOT_KEY, store.applied_index), lambda _get: None, is_forced=False)
         file.unlink()
         return draft
@@ -185,7 +185,7 @@ async def test_writes_based_on_the_replaced_state_are_rejected(cluster):
     finally:
         CURRENT_WRITES.reset(token)
     await put(leader, "k", b"after")
-    await leader.group.drain()
+    await leader.group_commit.drain()
 
 
 async def test_restore_with_another_root_key_seals_every_barrier(cluster):

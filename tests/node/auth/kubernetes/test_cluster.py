@@ -4,7 +4,7 @@ import pytest
 from support.fakes.kubernetes import AUDIENCE, REVIEWER
 
 from strongroom_node.auth.kubernetes.account import ServiceAccount
-from strongroom_node.auth.kubernetes.cluster import connect, review_token
+from strongroom_node.auth.kubernetes.cluster import build_client, review_token
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
@@ -15,13 +15,13 @@ async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_ac
     address = cluster.address
     token = cluster.token()
     account = ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))
-    with_reviewer = connect(
+    with_reviewer = build_client(
         Config(host=address, token_reviewer_jwt=REVIEWER, allow_local_ca_jwt=False), "", ROOT_NAMESPACE
     )
     await review_token(with_reviewer, token, account, "")
     await review_token(with_reviewer, token, account, AUDIENCE)
     await review_token(
-        connect(Config(host=address, allow_local_ca_jwt=False), token, ROOT_NAMESPACE), token, account, ""
+        build_client(Config(host=address, allow_local_ca_jwt=False), token, ROOT_NAMESPACE), token, account, ""
     )
     with pytest.raises(PermissionDenied):
         await review_token(with_reviewer, "unknown", account, "")
@@ -29,9 +29,12 @@ async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_ac
         await review_token(with_reviewer, token, ServiceAccount("prod", "job", account.uid), "")
     with pytest.raises(PermissionDenied):
         await review_token(
-            connect(Config(host=address, allow_local_ca_jwt=False), "unknown", ROOT_NAMESPACE), "unknown", account, ""
+            build_client(Config(host=address, allow_local_ca_jwt=False), "unknown", ROOT_NAMESPACE),
+            "unknown",
+            account,
+            "",
         )
     with pytest.raises(UpstreamFailed):
         await review_token(
-            connect(Config(host=address, token_reviewer_jwt="old"), "", ROOT_NAMESPACE), token, account, ""
+            build_client(Config(host=address, token_reviewer_jwt="old"), "", ROOT_NAMESPACE), token, account, ""
         )

@@ -182,7 +182,7 @@ async def test_case_variants_share_one_entity(node):
 
     mount, metadata = node.core.components.mounts.get("auth/ldap/"), {"name": "ΝΙΚΟΣ"}
     # As an earlier release stored it.
-    before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", metadata, is_typed=True)
+    before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", metadata, is_user_input=True)
     assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "νικοσ")} == {before}
     assert await entity("νικός") != before
 

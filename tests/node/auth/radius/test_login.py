@@ -60,7 +60,7 @@ async def test_case_variants_share_one_entity(monkeypatch):
 
         mount = node.core.components.mounts.get("auth/radius/")
         # As an earlier release stored it.
-        before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", is_typed=True)
+        before = await node.core.components.identity.ensure_entity(mount, "ΝΙΚΟΣ", is_user_input=True)
         assert {await entity(name) for name in ("νικος", "ΝΙΚΟΣ", "Νικος", "νικοσ")} == {before}
         for names in (("Ann", "ann", "ANN"), ("STRAẞE", "straße")):
             assert len({await entity(name) for name in names}) == 1

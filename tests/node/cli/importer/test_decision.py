@@ -3,7 +3,14 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.cli.importer.decision import CHANGE_STATUSES, UNCLAIMED, Baseline, Observation, Status, decide
+from strongroom_node.cli.importer.decision import (
+    CHANGE_STATUSES,
+    UNKNOWN_FINGERPRINT,
+    Baseline,
+    Observation,
+    Status,
+    decide,
+)
 
 STEPS = st.sampled_from(["edit source", "delete source", "round", "killed before write", "killed after write"])
 
@@ -14,7 +21,11 @@ def run_round(baseline, source, target, step="round"):
     if status is Status.EQUAL or (status in CHANGE_STATUSES and step == "round"):
         return status, Baseline(source, source), source
     if status in CHANGE_STATUSES:
-        return status, Baseline(UNCLAIMED, target, (source,)), source if step == "killed after write" else target
+        return (
+            status,
+            Baseline(UNKNOWN_FINGERPRINT, target, (source,)),
+            source if step == "killed after write" else target,
+        )
     return status, baseline, target
 
 
@@ -51,4 +62,4 @@ def test_an_item_deleted_on_the_target_is_not_created_again():
 
 
 def test_write_is_not_repeated_if_the_target_read_it_back_differently():
-    assert decide(Baseline("a", UNCLAIMED), Observation("a", "x", "a", "x")) is Status.DIFFERENT
+    assert decide(Baseline("a", UNKNOWN_FINGERPRINT), Observation("a", "x", "a", "x")) is Status.DIFFERENT

@@ -221,7 +221,7 @@ async def test_auto_unseal_does_not_undo_a_manual_seal(sealed, kms):
     await sealed.unseal(*sealed.keys)
     await sealed.seal_manager.seal()
     sleep.finish()
-    await until(lambda: not any(task.get_name() == "opening" for task in asyncio.all_tasks()))
+    await until(lambda: not any(task.get_name() == "auto-unseal" for task in asyncio.all_tasks()))
     status = await sealed.status()
     assert status["sealed"] is True
     assert "seal_unavailable" not in status
@@ -247,7 +247,7 @@ async def test_late_kms_response_does_not_undo_a_manual_seal(sealed, kms):
     await sealed.unseal(*sealed.keys)
     await sealed.seal_manager.seal()
     may_respond.set()
-    await until(lambda: not any(task.get_name() == "opening" for task in asyncio.all_tasks()))
+    await until(lambda: not any(task.get_name() == "auto-unseal" for task in asyncio.all_tasks()))
     assert sealed.seal_manager.is_sealed
 
 
@@ -297,4 +297,4 @@ async def test_background_tasks_of_the_seals_run_until_shutdown(sealed, kms):
     await until(lambda: (kms.runs, old.runs) == (1, 1))
     await harness.seal_manager.seal()
     await harness.seal_manager.stop()
-    assert not [task for task in asyncio.all_tasks() if task.get_name() in ("seal", "seal watch", "opening")]
+    assert not [task for task in asyncio.all_tasks() if task.get_name() in ("seal", "seal health", "auto-unseal")]

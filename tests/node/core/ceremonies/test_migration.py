@@ -204,7 +204,7 @@ async def test_failed_commit_aborts_the_migration(setup, harness, monkeypatch):
     def reject():
         raise LogFailed("disk full")
 
-    monkeypatch.setattr(setup.store.group, "admit", reject)
+    monkeypatch.setattr(setup.store.group_commit, "admit", reject)
     with pytest.raises(LogFailed):
         await harness.unseal(*setup.keys[:2], migrate=True)
     assert harness.seal_manager.is_sealed
@@ -239,11 +239,11 @@ async def test_crash_at_any_point_leaves_a_store_that_unseals(migration, tmp_pat
         future.add_done_callback(crash)
         return future
 
-    submit, setup.store.group.submit = setup.store.group.submit, submit_with_crashes
+    submit, setup.store.group_commit.submit = setup.store.group_commit.submit, submit_with_crashes
     harness = setup.create_migrating_harness()
     await harness.seal_manager.start()
     await harness.unseal(*setup.keys[:2], migrate=True)
-    del setup.store.group.submit
+    del setup.store.group_commit.submit
     await harness.seal_manager.stop()
     await setup.close()
     assert len(crashes) == 3
@@ -298,7 +298,7 @@ async def test_standby_unseals_and_migrates_once_it_is_active(setup, harness, mo
     def reject():
         raise NotActive("standby")
 
-    monkeypatch.setattr(setup.store.group, "admit", reject)
+    monkeypatch.setattr(setup.store.group_commit, "admit", reject)
     status = await harness.unseal(*setup.keys[:2], migrate=True)
     assert (status["sealed"], status["migration"]) == (False, True)
     await harness.seal_manager.maintain_seal()
@@ -314,7 +314,7 @@ async def test_standbys_prepared_migration_is_discarded_if_another_node_migrated
     def reject():
         raise NotActive("standby")
 
-    monkeypatch.setattr(setup.store.group, "admit", reject)
+    monkeypatch.setattr(setup.store.group_commit, "admit", reject)
     await harness.unseal(*setup.keys[:2], migrate=True)
     monkeypatch.undo()
     faster = setup.create_migrating_harness()

@@ -93,7 +93,7 @@ async def test_standby_leaves_rewrapping_to_the_active_node(kms, harness, monkey
         raise NotActive("standby")
 
     kms.rotate()
-    monkeypatch.setattr(harness.store.group, "admit", reject)
+    monkeypatch.setattr(harness.store.group_commit, "admit", reject)
     assert await harness.seal_manager.health_monitor.check_health() == HEALTHY_INTERVAL_SECONDS
     assert read_key_ids(harness) == {"key:v1"}
     monkeypatch.undo()

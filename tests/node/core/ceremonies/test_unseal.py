@@ -25,7 +25,7 @@ class Invitation:
     def __post_init__(self):
         self.seal_kind, self.plan, self.wrapped_join_key = self.member.seal_manager.key_store.build_join_record()
 
-    async def enter(self, join_key):
+    async def join(self, join_key):
         assert len(join_key.reveal()) == 32
         if self.error is not None:
             raise self.error
@@ -91,7 +91,7 @@ async def test_invitation_with_another_seal_type_is_rejected(unsealed, static_jo
 class UnreachableInvitation(Invitation):
     """An invitation whose members become unreachable after they have admitted the node."""
 
-    async def enter(self, join_key):
+    async def join(self, join_key):
         self.waiting = asyncio.Event()
         await self.waiting.wait()
         raise Unavailable("given up")

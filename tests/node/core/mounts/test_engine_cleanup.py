@@ -76,7 +76,7 @@ async def test_an_engine_is_closed_before_the_node_is_sealed(node, engine_class)
 
 
 async def test_engine_is_closed_when_the_node_steps_down(node, engine_class):
-    await node.core.activity.stop()
+    await node.core.active_duties.stop()
     await _settle()
     assert engine_class.opened == 0
     await node.request("read", "held/use")  # a standby serves reads too

@@ -17,17 +17,20 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
         return node.core.namespaces.boundary.select_node(Request(Operation.UPDATE, path))
 
     await node.request("update", "sys/mounts/transit", type="transit")
-    assert select_node("transit/encrypt/orders") is Where.USUAL  # the first encryption creates the key
+    assert select_node("transit/encrypt/orders") is Where.DEFAULT  # the first encryption creates the key
     await node.request("update", "transit/keys/orders")
     assert select_node("transit/encrypt/orders") is Where.ANY
     assert select_node("transit/encrypt/" + "x" * 5000) is Where.ANY  # such a key cannot exist
-    assert select_node("transit/keys/orders") is Where.USUAL
-    assert select_node("nowhere/at/all") is Where.USUAL
+    assert select_node("transit/keys/orders") is Where.DEFAULT
+    assert select_node("nowhere/at/all") is Where.DEFAULT
     await node.request("update", "sys/mounts/pki", type="pki")
     await node.request("update", "pki/roles/kept", allow_any_name=True)
     await node.request("update", "pki/roles/short", allow_any_name=True, no_store=True)
     assert (
-        select_node("pki/issue/kept") is select_node("pki/sign/kept") is select_node("pki/sign-verbatim") is Where.USUAL
+        select_node("pki/issue/kept")
+        is select_node("pki/sign/kept")
+        is select_node("pki/sign-verbatim")
+        is Where.DEFAULT
     )
     assert (
         select_node("pki/issue/short")

@@ -40,7 +40,7 @@ def blocked_urls(monkeypatch):
         if urlsplit(url).hostname == "127.0.0.1":
             return await send_request(method, url, **options)
         urls.append(url)
-        raise web.WebFailed("this test stays on its machine")
+        raise web.WebRequestFailed("this test stays on its machine")
 
     monkeypatch.setattr(web, "send_request", guarded)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")

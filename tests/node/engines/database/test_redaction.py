@@ -66,6 +66,6 @@ def test_missing_privilege_error_includes_the_detail_from_the_server():
     error = InternalServerError.new({"C": "42501", "M": "permission denied", "D": detail})
     with (
         pytest.raises(StatementRejected, match=detail),
-        postgresql._translate_errors(UserChange("app", written=WRITTEN)),
+        postgresql._translate_errors(UserChange("app", original_text=WRITTEN)),
     ):
         raise error

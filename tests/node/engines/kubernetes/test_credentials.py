@@ -20,7 +20,7 @@ from strongroom_node.engines.kubernetes import credentials
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.kubernetes import client
 from strongroom_node.sdk.parsing.encoding import decode_base64url
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 pytestmark = pytest.mark.integration
 
@@ -97,7 +97,7 @@ def interrupt(number, when):
         is_lost = len(calls) == number
         response = None if is_lost and when == "before" else await original(self, *arguments)
         if is_lost:
-            raise WebFailed("connection lost")
+            raise WebRequestFailed("connection lost")
         return response
 
     with pytest.MonkeyPatch.context() as patched:

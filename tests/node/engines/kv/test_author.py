@@ -98,7 +98,7 @@ def test_largest_record_fits_the_value_limit_and_drops_only_its_oldest_authors()
     config = Config(max_versions=VERSIONS_MAX)
     custom = {f"{number:0128}": "x" * 512 for number in range(64)}
     old_versions = (record.SecretVersion(NOW, NOW, True, 1 << 30, 1 << 30),) * VERSIONS_MAX
-    secret = SecretMetadata("id", NOW, NOW, VERSIONS_MAX, versions=old_versions, custom=custom)
+    secret = SecretMetadata("id", NOW, NOW, VERSIONS_MAX, versions=old_versions, custom_metadata=custom)
     tail = SecretMetadata("id", NOW, NOW)
     for number in range(AUTHORS_MAX + 2):
         author = Author("\U0001f511" * ACTOR_CHARACTERS_MAX, "undelete", client_id=f"{number:044}")

@@ -16,14 +16,14 @@ NOW = 100
 
 
 def build_secret(*versions, current=0, **fields):
-    return SecretMetadata("id", 10, 10, current=current or len(versions), versions=versions, **fields)
+    return SecretMetadata("id", 10, 10, current_version=current or len(versions), versions=versions, **fields)
 
 
 @pytest.mark.parametrize(
     ("secret", "versions_by_time"),
     [
         (build_secret(SecretVersion(10), SecretVersion(20)), {9: 0, 10: 1, 19: 1, 20: 2}),
-        (build_secret(SecretVersion(10, deleted=20)), {19: 1, 20: 0}),
+        (build_secret(SecretVersion(10, deletion_time=20)), {19: 1, 20: 0}),
         (build_secret(SecretVersion(10, destroyed=True, destroyed_at=20)), {19: 1, 20: 0}),
         (build_secret(SecretVersion(10), gaps=(Gap(1, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
         (build_secret(SecretVersion(10), gaps=(Gap(0, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
@@ -46,7 +46,7 @@ def test_destroyed_version_is_restored_only_from_a_snapshot_with_the_same_secret
     live = build_secret(SecretVersion(10), destroyed, SecretVersion(40))
     archived = build_secret(SecretVersion(10), SecretVersion(20))
     plan = plan_undo_to_time(live, None, 25, NOW, archived, 30)
-    assert (plan.step, plan.version, plan.is_from_snapshot) == (VersionAction.ROLL_BACK, 2, True)
+    assert (plan.action, plan.version, plan.is_from_snapshot) == (VersionAction.ROLL_BACK, 2, True)
     for other in (replace(archived, created=5), build_secret(SecretVersion(10))):
         assert plan_undo_to_time(live, None, 25, NOW, other, 30).problem is UndoProblem.DESTROYED
 

@@ -307,7 +307,7 @@ def test_mutated_backup_is_either_decoded_or_rejected(documents, data):
         _, key, stored = gojson.decode_backup(json.dumps(document).encode())
     except BadRequest:
         return
-    assert len(stored) == len(key.created)
+    assert len(stored) == len(key.creation_times)
     assert all(version.type == key.type for version in stored)
     assert record.decode_key(record.encode(key)) == key
     assert [versions.decode(versions.encode(version)) for version in stored] == stored

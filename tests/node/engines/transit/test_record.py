@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.transit import record
 from strongroom_node.sdk.errors import BadRequest
 
-KEY = record.TransitKey(id="k", type="aes256-gcm96", created=(1, 2, 3, 4, 5))
+KEY = record.TransitKey(id="k", type="aes256-gcm96", creation_times=(1, 2, 3, 4, 5))
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,9 @@ def test_key_version_below_either_minimum_or_above_the_latest_is_rejected(select
             select(key, number)
 
 
-@pytest.mark.parametrize("fields", [{"min_decryption_version": 3}, {"min_available_version": 3, "created": (3, 4, 5)}])
+@pytest.mark.parametrize(
+    "fields", [{"min_decryption_version": 3}, {"min_available_version": 3, "creation_times": (3, 4, 5)}]
+)
 def test_only_stored_versions_from_the_minimum_to_the_latest_decrypt(fields):
     key = replace(KEY, **fields)
     assert [number for number in range(-1, 8) if record.may_decrypt_or_verify(key, number)] == [3, 4, 5]
@@ -37,7 +39,7 @@ def test_only_stored_versions_from_the_minimum_to_the_latest_decrypt(fields):
     ],
 )
 def test_minimum_version_just_outside_of_the_usable_range_is_rejected(changes):
-    key = replace(KEY, min_available_version=3, created=(3, 4, 5), min_decryption_version=3)
+    key = replace(KEY, min_available_version=3, creation_times=(3, 4, 5), min_decryption_version=3)
     assert (
         record.apply_settings(key, {"min_decryption_version": 5, "min_encryption_version": 5}).min_decryption_version
         == 5

@@ -22,7 +22,7 @@ from strongroom_node.engines.transit.signature_options import HASHES, SignatureO
 from strongroom_node.engines.transit.xchacha import hchacha20
 
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "transit.json").read_text())
-KEY = TransitKey(id="", type="aes256-gcm96", created=(0,))
+KEY = TransitKey(id="", type="aes256-gcm96", creation_times=(0,))
 
 
 def parametrize_vectors(group):
@@ -60,7 +60,7 @@ def test_hkdf_matches_the_vector(vector):
 @parametrize_vectors("hmac")
 def test_hmac_matches_the_vector(vector):
     key, data, mac = decode_hex_fields(vector, "key", "data", "mac")
-    assert KeyVersion(VersionRecord(type="hmac", mac=key)).compute_hmac(vector["hash"], data) == mac
+    assert KeyVersion(VersionRecord(type="hmac", hmac_key=key)).compute_hmac(vector["hash"], data) == mac
     if vector["hash"] == "sha2-256":
         assert compute_hmac_sha256(key, data) == mac
 

@@ -1,6 +1,6 @@
 import pytest
 
-from strongroom_node.ha.join.founder import Decision, FounderElection, NodeReport, NodeState
+from strongroom_node.ha.join.founder import ElectionDecision, FounderElection, NodeReport, NodeState
 
 EMPTY, CLAIMED, MEMBER = NodeState.EMPTY, NodeState.CLAIMED, NodeState.MEMBER
 
@@ -27,7 +27,7 @@ def decide_twice(election, survey, storage=EMPTY):
 
 def test_node_with_the_lowest_id_becomes_founder_after_two_surveys_of_its_peers():
     election = create_election()
-    assert election.decide(EMPTY, build_survey()) == Decision()
+    assert election.decide(EMPTY, build_survey()) == ElectionDecision()
     assert election.build_report(EMPTY) == build_report("a", state=CLAIMED)
     assert election.decide(EMPTY, build_survey(a=election.build_report(EMPTY))).is_founder
     assert election.build_report(EMPTY).state is CLAIMED
@@ -61,7 +61,7 @@ def test_peer_restart_between_two_surveys_requires_another_survey():
     election = create_election()
     election.decide(EMPTY, build_survey())
     restarted = build_survey(c=build_report("c", incarnation="c2"))
-    assert election.decide(EMPTY, restarted) == Decision()
+    assert election.decide(EMPTY, restarted) == ElectionDecision()
     assert election.decide(EMPTY, restarted).is_founder
 
 

@@ -32,7 +32,7 @@ async def node(tmp_path):
     (tmp_path / "backup").mkdir()
     async with running_raft_node(tmp_path / "n0", snapshot_dirs=(str(tmp_path / "backup"),)) as raft_node:
         async with asyncio.timeout(60):
-            while not raft_node.core.activity.is_running:
+            while not raft_node.core.active_duties.is_running:
                 await asyncio.sleep(0.005)
         await raft_node.core.duties.stop()  # each test triggers the schedule itself
         raft_node.clock = raft_node.core.now()

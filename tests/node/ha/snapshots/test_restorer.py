@@ -320,16 +320,16 @@ async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch)
 
 async def test_duties_restart_after_a_restore(node, archive):
     start_indexes = []
-    begin = node.core.activity._on_start
+    begin = node.core.active_duties._on_start
 
     async def record_start():
         start_indexes.append(node.store.applied_index)
         await begin()
 
-    node.core.activity._on_start = record_start
+    node.core.active_duties._on_start = record_start
     await node.request("update", SNAPSHOT, upload=Body(archive))
     async with asyncio.timeout(60):
-        while not (start_indexes and node.core.activity.is_running):
+        while not (start_indexes and node.core.active_duties.is_running):
             await asyncio.sleep(0.005)
 
 
@@ -337,7 +337,7 @@ async def restore_by_force(node, archive, token) -> None:
     """Force the restore of another cluster's snapshot, wait for auto-unseal, and switch to that cluster's `token`."""
     await node.request("update", SNAPSHOT + "-force", upload=Body(archive))
     async with asyncio.timeout(60):
-        while node.core.components.barrier.is_sealed or not node.core.activity.is_running:
+        while node.core.components.barrier.is_sealed or not node.core.active_duties.is_running:
             await asyncio.sleep(0.005)
     node.token = token
 

@@ -3,8 +3,8 @@
 import pytest
 from support.fakes.authenticator import Authenticator
 
-from strongroom_node.identity.mfa.gate import LoginUser
 from strongroom_node.identity.mfa.records import TOTPSettings
+from strongroom_node.identity.mfa.validator import LoginUser
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.crypto.totp import TOTP
 

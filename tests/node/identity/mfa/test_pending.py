@@ -21,7 +21,7 @@ RECORDED = bytes.fromhex(
 )
 """A pending login as commit 3d9ad31 stored it."""
 
-CONTEXT = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "changes": {"config": 7}}
+CONTEXT = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "record_indexes": {"config": 7}}
 
 
 async def test_pending_login_can_be_consumed_only_once(mfa):
@@ -35,8 +35,8 @@ async def test_pending_login_can_be_consumed_only_once(mfa):
     )
     request_id = await logins.store(login, "e", **CONTEXT)
     pending = PendingLogins(mfa).get(request_id)
-    assert (pending.login, pending.entity_id, pending.changes) == (login, "e", {"config": 7})
-    results = await asyncio.gather(*(logins.take(request_id) for _ in range(3)))
+    assert (pending.login, pending.entity_id, pending.record_indexes) == (login, "e", {"config": 7})
+    results = await asyncio.gather(*(logins.consume(request_id) for _ in range(3)))
     assert sorted(result is not None for result in results) == [False, False, True]
     assert logins.get(request_id) is None
     assert mfa.view.walk() == []
@@ -67,7 +67,7 @@ async def test_pending_logins_expire_and_are_deleted(mfa, clock):
     old = [await logins.store(Login(records=()), "", **CONTEXT) for _ in range(3)]
     clock.advance(PENDING_TTL_SECONDS)
     assert logins.get(old[0]) is None
-    assert await logins.take(old[0]) is None
+    assert await logins.consume(old[0]) is None
     new = await logins.store(Login(records=()), "", **CONTEXT)
     assert mfa.view.list_page("login") == [new]
 

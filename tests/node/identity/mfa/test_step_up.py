@@ -8,7 +8,7 @@ from support.fakes.authenticator import Authenticator
 from support.harness.node import running_node
 from support.harness.usage import rule
 
-from strongroom_node.identity.mfa.gate import MFAValidator
+from strongroom_node.identity.mfa.validator import MFAValidator
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 

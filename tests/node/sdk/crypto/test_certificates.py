@@ -24,7 +24,7 @@ from strongroom_node.sdk.web import create_tls_context
 USERS = {
     "web": create_tls_context,
     "ldap": lambda pem: Settings(certificate=pem).tls(),
-    "database": lambda pem: build_client_context("verify-full", TLSFiles(authority=pem)),
+    "database": lambda pem: build_client_context("verify-full", TLSFiles(ca_certificates=pem)),
     "join": lambda pem: JoinTarget("https://127.0.0.1:1", ca_certificate=pem).create_tls_context(),
 }
 

@@ -12,7 +12,7 @@ from strongroom_node.sdk.jwt.provider_cache import (
     STALE_SECONDS_MAX,
     ProviderCache,
 )
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 
 class Provider:
@@ -24,7 +24,7 @@ class Provider:
         self.fetch_count += 1
         await asyncio.sleep(0)
         if self.is_unreachable:
-            raise WebFailed("cannot connect")
+            raise WebRequestFailed("cannot connect")
         return self.fetch_count
 
 

@@ -1,7 +1,7 @@
 import pytest
 
 from strongroom_node.sdk.errors import UnsupportedPath
-from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, is_plain, validate_name
+from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, is_normalized_username, validate_name
 
 
 @pytest.mark.parametrize("name", ["a", "_", "team-a.1", "A", "a" * NAME_CHARACTERS_MAX])
@@ -19,9 +19,9 @@ def test_name_with_traversal_or_glob_characters_is_rejected(name):
 
 @pytest.mark.parametrize("name", ["ann", "Ann Lee", "jos\u00e9", "\u5c71\u7530"])
 def test_is_plain_accepts_ordinary_personal_names(name):
-    assert is_plain(name)
+    assert is_normalized_username(name)
 
 
 @pytest.mark.parametrize("character", ["\u034f", "\u1806", "\u180b", "\u200b", "\ufe0f", "\ufffc", " ", "\0"])
 def test_is_plain_rejects_characters_that_ldap_directories_ignore(character):
-    assert not is_plain(f"ann{character}")
+    assert not is_normalized_username(f"ann{character}")

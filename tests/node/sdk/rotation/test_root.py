@@ -94,7 +94,7 @@ async def test_rotation_task_switches_to_the_new_key_once_it_is_accepted(rotatio
     assert "does not accept the new key yet" in warnings[0]
     assert rotation.configured == "k0"
     rotation.lags = False
-    await advance(rotation, root_rotation.TASK_SECONDS)
+    await advance(rotation, root_rotation.RESUME_DELAY_SECONDS)
     await advance(rotation, 600)
     assert (rotation.configured, rotation.keys) == ("k1", {"k1"})
 
@@ -111,7 +111,7 @@ async def test_key_that_an_operator_configures_during_a_rotation_is_not_replaced
     await rotation.rotate()
     rotation.configured = "manual"
     rotation.lags = False
-    await advance(rotation, root_rotation.TASK_SECONDS)
+    await advance(rotation, root_rotation.RESUME_DELAY_SECONDS)
     await advance(rotation, 600)
     assert (rotation.configured, rotation.keys) == ("manual", {"k0"})
 

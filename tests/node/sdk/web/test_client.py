@@ -38,10 +38,10 @@ async def test_redirect_is_returned_and_not_followed(server):
 
 async def test_oversized_or_non_json_response_is_rejected(server):
     server.add_response("GET", "x", b"[" * 10_000)
-    with pytest.raises(web.WebFailed, match="too large"):
+    with pytest.raises(web.WebRequestFailed, match="too large"):
         await web.send_request("GET", f"{server.address}/v1/x", bytes_max=9_999)
     for body in (b"[" * 10_000, b'"\xff"', b""):
-        with pytest.raises(web.WebFailed, match="not JSON"):
+        with pytest.raises(web.WebRequestFailed, match="not JSON"):
             web.WebResponse(200, {}, body).json()
 
 
@@ -49,7 +49,7 @@ async def test_unresponsive_server_times_out():
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
-        with pytest.raises(web.WebFailed, match="no response"):
+        with pytest.raises(web.WebRequestFailed, match="no response"):
             await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
 
 
@@ -57,13 +57,13 @@ async def test_concurrent_requests_per_server_are_limited(server, monkeypatch):
     monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 2)
     requests = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))
     responses = await asyncio.gather(*requests, return_exceptions=True)
-    assert [type(response) for response in responses] == [web.WebResponse, web.WebResponse, web.WebFailed]
+    assert [type(response) for response in responses] == [web.WebResponse, web.WebResponse, web.WebRequestFailed]
     assert not web._in_flight_by_server
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}/secret", "not a url", "file:///etc/passwd", "http://["])
 async def test_errors_do_not_name_the_address(url):
-    with pytest.raises(web.WebFailed) as failed:
+    with pytest.raises(web.WebRequestFailed) as failed:
         await web.send_request("GET", url.format(port=free_port()))
     assert not any(word in str(failed.value) for word in ("127.0.0.1", "secret", "passwd"))
 
@@ -97,7 +97,7 @@ def test_tls_context_accepts_only_pem_certificates():
 )
 async def test_url_from_a_document_cannot_reach_internal_addresses(server, url, monkeypatch):
     restrict_connections(monkeypatch)
-    with pytest.raises(web.WebFailed) as failed:
+    with pytest.raises(web.WebRequestFailed) as failed:
         await web.send_request("GET", url, named_by=f"{server.address}/v1/x")
     assert "connect" not in str(failed.value), "no connection must be attempted"
     assert server.requests == []
@@ -108,17 +108,17 @@ async def test_requests_use_the_proxy_from_the_environment(server, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", server.address)
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     assert (await web.send_request("GET", "http://github.example/user")).json() == {"login": "ann"}
-    with pytest.raises(web.WebFailed, match="the proxy in HTTPS_PROXY rejected"):
+    with pytest.raises(web.WebRequestFailed, match="the proxy in HTTPS_PROXY rejected"):
         await web.send_request("GET", "https://github.example/user")
     monkeypatch.setenv("HTTP_PROXY", f"127.0.0.1:{free_port()}")
-    with pytest.raises(web.WebFailed, match=r"proxy .* cannot be reached"):
+    with pytest.raises(web.WebRequestFailed, match=r"proxy .* cannot be reached"):
         await web.send_request("GET", "http://github.example/user")
 
 
 @pytest.mark.parametrize("url", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
 async def test_url_from_a_document_cannot_reach_internal_addresses_through_a_proxy(server, monkeypatch, url):
     monkeypatch.setenv("HTTPS_PROXY", server.address)
-    with pytest.raises(web.WebFailed, match=web.INTERNAL_ADDRESS_MESSAGE):
+    with pytest.raises(web.WebRequestFailed, match=web.INTERNAL_ADDRESS_MESSAGE):
         await web.send_request("GET", url, named_by="https://issuer.example/x")
     assert server.requests == []
 

@@ -19,8 +19,8 @@ def read(**changes):
 def test_complete_stanza_is_parsed_with_secure_tls_defaults():
     settings = read(address="https://vault.test:8200/", namespace="team/", disable_renewal="true", key_id_prefix="a")
     assert settings.address == "https://vault.test:8200"
-    assert settings.path("encrypt") == "transit/encrypt/unseal"
-    assert (settings.namespace, settings.is_renewed, settings.key_id_prefix) == ("team", False, "a")
+    assert settings.build_path("encrypt") == "transit/encrypt/unseal"
+    assert (settings.namespace, settings.is_renewal_enabled, settings.key_id_prefix) == ("team", False, "a")
     assert settings.tls.verify_mode is ssl.CERT_REQUIRED
     assert settings.tls.check_hostname
     assert settings.tls.minimum_version is ssl.TLSVersion.TLSv1_2
@@ -31,7 +31,7 @@ def test_complete_stanza_is_parsed_with_secure_tls_defaults():
 def test_http_address_has_no_tls_and_path_segments_are_escaped():
     settings = read(address="http://127.0.0.1:8200", mount_path="/a/b c/", key_name="k/../x")
     assert settings.tls is None
-    assert settings.path("decrypt") == "a/b%20c/decrypt/k%2F..%2Fx"
+    assert settings.build_path("decrypt") == "a/b%20c/decrypt/k%2F..%2Fx"
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ def test_a_read_that_needs_the_active_node_declares_its_side_effects():
 def test_every_field_reference_points_to_a_list_path():
     for name, kind in TYPES.items():
         lists = {path.pattern for path in kind.paths if path.list}
-        references = {field.of for path in kind.paths for field in path.fields.values() if field.of}
+        references = {field.values_from for path in kind.paths for field in path.fields.values() if field.values_from}
         assert references - SYSTEM_LISTS <= lists, name
 
 

@@ -53,7 +53,7 @@ async def test_policy_try_lists_exactly_the_requests_whose_decision_changes(node
 
     async def replay():
         decisions = {(role, *request): await send(node, *request, tokens[role]) for role, *request in sent}
-        node.core.components.usage.process.drain()
+        node.core.components.usage.process_counters.drain()
         return decisions
 
     await node.core.usage.flush()

@@ -27,7 +27,7 @@ async def build_filter(node, rules):
 async def test_denial_of_a_path_or_its_listing_hides_every_spelling_of_the_path(node, rules, is_visible, name):
     await node.request("update", "sys/auth/userpass", type="userpass")
     path_filter = await build_filter(node, rules)
-    assert path_filter.is_named_visible(USERS + name) == is_visible
+    assert path_filter.is_supplied_path_visible(USERS + name) == is_visible
     assert path_filter.is_denied(USERS + name) != is_visible
 
 
@@ -40,7 +40,7 @@ async def test_prefix_of_a_disabled_mount_is_visible_only_with_access_to_it(node
 async def test_wildcard_read_reveals_a_path_only_to_a_caller_who_names_it(node):
     await node.request("update", "sys/auth/userpass", type="userpass")
     path_filter = await build_filter(node, {f"{USERS}*": "read"})
-    assert path_filter.is_named_visible(f"{USERS}alice")
+    assert path_filter.is_supplied_path_visible(f"{USERS}alice")
     assert not path_filter.is_visible(f"{USERS}alice")
 
 

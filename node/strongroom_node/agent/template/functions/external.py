@@ -69,7 +69,7 @@ class ExternalFunctions:
         self._evaluator = evaluator
         self._scratch = Scratch()
         self._used: dict[Dependency, Any] = {}
-        self._is_read_missing = False
+        self._has_missing_read = False
         self.writes: list[FileWrite] = []
         self.certificates: dict[PKICertificate, tuple[PEMBundle, set[str]]] = {}
         """Each certificate so far, with the names of the fields that the template has read."""
@@ -100,9 +100,9 @@ class ExternalFunctions:
                 raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
             value = self._values.get(dependency)
             has_side_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
-            if value is None and has_side_effect and (self._is_read_missing or self.lost_keys):
+            if value is None and has_side_effect and (self._has_missing_read or self.lost_keys):
                 return None  # its arguments may depend on the missing value, so it waits for the next evaluation
-            self._is_read_missing |= value is None and not has_side_effect
+            self._has_missing_read |= value is None and not has_side_effect
             if isinstance(dependency, PKICertificate) and isinstance(value, PEMBundle):
                 _, accessed_fields = self.certificates[dependency] = (value, set())
                 self._used[dependency] = value.build_struct(accessed_fields)

@@ -59,7 +59,7 @@ class CommandRejected(StatementRejected):
 class MongoDBSession:
     """A MongoDB session. See `port.DatabaseSession`."""
 
-    server = ServerInfo(may_outlast=True)  # MongoDB cannot time out a command that arrives late
+    server = ServerInfo(may_outlast_timeout=True)  # MongoDB cannot time out a command that arrives late
 
     def __init__(
         self, client: AsyncMongoClient[Any], address: DatabaseAddress, username: str, auth_source: str
@@ -200,7 +200,9 @@ def _translate_failure(error: OperationFailure, command: str, database: str, cha
             f"the connection's user is not authorized to run {command} on {database}: {advice}", error.code
         )
     text = str((error.details or {}).get("errmsg", f"error {error.code}"))
-    message = redact_message(text, change.written, (change.username, f"{change.username}@{database}"), change.secrets)
+    message = redact_message(
+        text, change.original_text, (change.username, f"{change.username}@{database}"), change.secrets
+    )
     return CommandRejected(message, error.code) if error.code in _REJECTION_CODES else SystemUnreachable(message)
 
 
@@ -259,12 +261,12 @@ def _format_seeds(address: DatabaseAddress) -> list[str]:
 
 def _build_tls_options(mode: str, tls: TLSFiles, files: ExitStack) -> dict[str, Any]:
     """Return the driver's TLS options, which take only files. As in Vault, a certificate turns TLS on."""
-    if not (tls.authority or tls.certificate):
+    if not (tls.ca_certificates or tls.certificate):
         return {"tls": False} if mode == "disable" else {"tls": True, "tlsInsecure": mode == "require"}
     build_client_context("require", tls)  # rejects an encrypted key, for which OpenSSL would prompt
     options: dict[str, Any] = {"tls": True, "tlsInsecure": mode == "require"}
-    if tls.authority:
-        options["tlsCAFile"] = files.enter_context(expose_as_file(tls.authority.encode()))
+    if tls.ca_certificates:
+        options["tlsCAFile"] = files.enter_context(expose_as_file(tls.ca_certificates.encode()))
     if tls.certificate:
         options["tlsCertificateKeyFile"] = files.enter_context(
             expose_as_file(f"{tls.certificate}\n{tls.key}\n".encode())

@@ -75,7 +75,7 @@ def parse_mongodb_url(url: str) -> ConnectionURL:
             raise BadRequest("a mongodb+srv URL must have one hostname and no port")
         hosts = ((hosts[0][0], SRV_PORT),)
     options = _parse_options(match["query"] or "")
-    tls = _pop_tls_mode(options, is_default=bool(match["srv"]))
+    tls = _pop_tls_mode(options, is_enabled_by_default=bool(match["srv"]))
     password = match["password"] or ""
     template = url[: match.start("password")] + PASSWORD + url[match.end("password") :] if password else url
     address = DatabaseAddress(hosts, unquote(match["database"] or ""), tls, tuple(options.items()))
@@ -102,13 +102,13 @@ def _parse_options(query: str) -> dict[str, str]:
     return options
 
 
-def _pop_tls_mode(options: dict[str, str], *, is_default: bool) -> str:
+def _pop_tls_mode(options: dict[str, str], *, is_enabled_by_default: bool) -> str:
     """Remove the TLS options, and return the mode that they select."""
     tls_flags = [options.pop(name) for name in ("tls", "ssl") if name in options]
     insecure = [options.pop(name, "") for name in ("tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates")]
     if "true" in insecure:
         return "require"
-    return "verify-full" if "true" in tls_flags or (is_default and not tls_flags) else "disable"
+    return "verify-full" if "true" in tls_flags or (is_enabled_by_default and not tls_flags) else "disable"
 
 
 def parse_write_concern(text: str) -> tuple[tuple[str, str], ...]:

@@ -61,7 +61,7 @@ class MySQLSession:
 
     def __init__(self, connection: aiomysql.Connection, *, is_mariadb: bool) -> None:
         self._connection = connection
-        self.server = ServerInfo(may_outlast=not is_mariadb)  # MySQL applies timeouts only to reads
+        self.server = ServerInfo(may_outlast_timeout=not is_mariadb)  # MySQL applies timeouts only to reads
         session_settings = [
             f"wait_timeout = {CHANGE_TIMEOUT_SECONDS}",
             f"lock_wait_timeout = {CHANGE_TIMEOUT_SECONDS}",
@@ -125,7 +125,7 @@ class MySQLSession:
         create_user_position = next(
             (n for n, command in enumerate(change.commands, 1) if command.startswith("CREATE USER ")), 1
         )
-        # If CREATE USER fails, a user of that name is not ours.
+        # If CREATE USER fails, a user of that name was not created by this change.
         await self._run(change, change.statements[:create_user_position])
         try:
             await self._run(change, change.statements[create_user_position:])
@@ -184,7 +184,7 @@ class MySQLSession:
         return [f"{_quote_string(name)}@{_quote_string(host)}" for name, host in accounts]
 
     async def _drop_users(self, usernames: Sequence[str]) -> None:
-        with _translate_errors(UserChange("", written="\n".join(usernames))):
+        with _translate_errors(UserChange("", original_text="\n".join(usernames))):
             await self._query(f"DROP USER IF EXISTS {', '.join(await self._find_accounts(usernames))}")
 
     async def _lock_out(self, usernames: Sequence[str]) -> None:
@@ -336,10 +336,10 @@ def _resolve_tls(mode: str, tls: TLSFiles) -> tuple[str, TLSFiles]:
 
     A configured certificate enables TLS regardless of the URL, and `tls_skip_verify` applies only in that case.
     """
-    if not (tls.authority or tls.certificate):
+    if not (tls.ca_certificates or tls.certificate):
         return mode, tls
     if tls.skip_verify:
-        return "require", replace(tls, authority="")
+        return "require", replace(tls, ca_certificates="")
     return ("verify-full" if mode in {"disable", "prefer"} else mode), tls
 
 
@@ -362,7 +362,7 @@ def _get_error_code(error: Error) -> int:
 
 @contextmanager
 def _translate_errors(change: UserChange | None = None, username: str = "") -> Iterator[None]:
-    """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
+    """Translate driver errors into the engine's, without statement values or a chained driver exception."""
     translated_error: Exception | None = None
     try:
         yield
@@ -380,7 +380,8 @@ def _translate_errors(change: UserChange | None = None, username: str = "") -> I
 def _convert_error(error: Error, change: UserChange | None, username: str) -> Exception:
     code, detail = _get_error_code(error), str(error.args[1]) if len(error.args) > 1 else type(error).__name__
     context = change or UserChange(username)
-    text = f"Error {code}: {redact_message(detail, context.written, (context.username, username), context.secrets)}"
+    message = redact_message(detail, context.original_text, (context.username, username), context.secrets)
+    text = f"Error {code}: {message}"
     if code in _UNREACHABLE_CODES:
         return SystemUnreachable(text)
     if code in _USER_LIMIT_CODES:

@@ -66,23 +66,23 @@ class ConnectionURL:
     """Whether Vault always puts `password` into this URL as it is, so that its percent escapes are decoded."""
 
 
+@renamed_fields(may_outlast="may_outlast_timeout")
 @dataclass(frozen=True, slots=True)
 class ServerInfo:
     """Properties of a database server."""
 
     takes_verifier: bool = False
     """Whether the server stores passwords as SCRAM verifiers, so that a verifier can be sent instead."""
-    may_outlast: bool = False
+    may_outlast_timeout: bool = False
     """Whether a change may continue after its timeout."""
 
 
-@renamed_fields(takes_any="skip_verify")
+@renamed_fields(authority="ca_certificates", takes_any="skip_verify")
 @dataclass(frozen=True, slots=True)
 class TLSFiles:
     """A connection's CA certificates, client certificate and key, in PEM."""
 
-    authority: str = ""
-    """The trusted CA certificates. Plugins use this name."""
+    ca_certificates: str = ""
     certificate: str = ""
     key: str = field(default="", repr=False)
     server_name: str = ""
@@ -91,13 +91,14 @@ class TLSFiles:
     """Whether to skip verification of the server's certificate."""
 
 
+@renamed_fields(written="original_text")
 @dataclass(frozen=True, slots=True)
 class UserChange:
     """Statements for one user, with their placeholders filled in."""
 
     username: str
     statements: tuple[str, ...] = field(default=(), repr=False)
-    written: str = ""
+    original_text: str = ""
     """The statements as the operator wrote them, without values. Error messages may quote only this."""
     secrets: tuple[str, ...] = field(default=(), repr=False)
     rollback: tuple[str, ...] = ()

@@ -36,7 +36,7 @@ _LOGIN_REJECTED_CODES: Final = ("28", "3D", "42501")
 """Login errors: wrong password, unknown database, or no CONNECT privilege."""
 _CODES_WITH_SAFE_DETAIL: Final = frozenset({"2BP01", "42501"})
 """Dependent objects and missing privileges. The details of other errors may contain parts of values."""
-_TOO_LARGE: Final = "54000"
+_ROW_TOO_LARGE: Final = "54000"
 """A row is too large, for example the ACL of a table with privileges for 2,400 users."""
 _WRONG_PASSWORD: Final = "28P01"
 _PROTOCOL_VIOLATION: Final = "08P01"
@@ -66,7 +66,7 @@ DISCARD TEMP"""
 """Runs after an operator's statements, in their transaction: afterward a pooler may reassign the session."""
 _SET_LOCK_TIMEOUT: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
 _SET_SEARCH_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
-"""Precedes our own queries. Otherwise a user's function or operator could shadow a built-in and run as us."""
+"""Precedes the plugin's queries, so that no user's function or operator shadows a built-in and runs as the plugin."""
 _READ_ONLY_CODES: Final = frozenset({"0A000", "25006"})
 _SERVER_SETTINGS_QUERY: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
 pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text)"""
@@ -84,11 +84,11 @@ EXCEPTION WHEN undefined_object OR insufficient_privilege THEN NULL; END $strong
 class PostgreSQLSession:
     """A PostgreSQL session. See `port.DatabaseSession`."""
 
-    def __init__(self, connection: Any, server: Sequence[Any]) -> None:
-        """Wrap a connection. `server` is the row that `_SERVER_SETTINGS_QUERY` returned."""
+    def __init__(self, connection: Any, settings: Sequence[Any]) -> None:
+        """Wrap a connection. `settings` is the row that `_SERVER_SETTINGS_QUERY` returned."""
         self._connection = connection
         # A COMMIT that waits for a synchronous standby has no timeout.
-        self.server = ServerInfo(takes_verifier=server[0] == "scram-sha-256", may_outlast=bool(server[1]))
+        self.server = ServerInfo(takes_verifier=settings[0] == "scram-sha-256", may_outlast_timeout=bool(settings[1]))
         self.version: int = connection.get_server_version().major
         self._prepared_change: UserChange | None = None
 
@@ -156,13 +156,13 @@ class PostgreSQLSession:
         with _translate_errors():
             return list(await self._connection.fetch(text, *arguments))
 
-    async def finish(
+    async def finish_transaction(
         self, statements: Sequence[str], end_command: str = "COMMIT", change: UserChange | None = None
     ) -> None:
         """Run statements, end the transaction and begin the next. See `postgresql_revocation.TransactionalSession`."""
         begin_sql = f"{_BEGIN}; {_SET_SEARCH_PATH}; {_SET_LOCK_TIMEOUT}"
         await self._send(
-            change or UserChange("", written="\n".join(statements)),
+            change or UserChange("", original_text="\n".join(statements)),
             *statements,
             end_command,
             begin_sql,
@@ -208,10 +208,10 @@ class PostgreSQLSession:
             raise failures[0][1]
 
     async def _try_custom_removals(self, removals: Sequence[UserRemoval]) -> Exception | None:
-        restore = f"{_RESET}; {_SET_LOCAL_SETTINGS}; {_SET_LOCK_TIMEOUT}"  # also restores the operator's search path
-        statements = [text for removal in removals for text in (restore, *removal.change.statements)]
+        reset_sql = f"{_RESET}; {_SET_LOCAL_SETTINGS}; {_SET_LOCK_TIMEOUT}"  # also restores the operator's search path
+        statements = [text for removal in removals for text in (reset_sql, *removal.change.statements)]
         try:
-            await self.finish([*statements, _RESET], change=_combine_removals(removals))
+            await self.finish_transaction([*statements, _RESET], change=_combine_removals(removals))
         except SystemUnreachable:
             raise
         except (StatementRejected, Unavailable) as error:
@@ -266,7 +266,7 @@ class PostgreSQL:
         """Log in. With several hosts, use the first writable one."""
         login = address.format_username(username)
         original_text = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
-        with _translate_errors(UserChange(login, written=original_text), login):
+        with _translate_errors(UserChange(login, original_text=original_text), login):
             connection = await asyncpg.connect(
                 host=[host for host, _ in address.hosts],
                 port=[port for _, port in address.hosts],
@@ -302,20 +302,23 @@ def _combine_removals(removals: Sequence[UserRemoval]) -> UserChange:
     """Combine the text of several removals that error messages may quote."""
     changes = [removal.change for removal in removals]
     return UserChange(
-        "", written="\n".join((*(change.username for change in changes), *(change.written for change in changes)))
+        "",
+        original_text="\n".join(
+            (*(change.username for change in changes), *(change.original_text for change in changes))
+        ),
     )
 
 
 def _build_ssl_argument(mode: str, files: TLSFiles) -> Any:
     """Return asyncpg's `ssl` argument for an `sslmode`."""
-    if mode in {"allow", "prefer"} and not (files.authority or files.certificate):
+    if mode in {"allow", "prefer"} and not (files.ca_certificates or files.certificate):
         return mode
     return build_client_context(mode, files) or False
 
 
 @contextmanager
 def _translate_errors(change: UserChange | None = None, username: str = "") -> Iterator[None]:
-    """Translate driver errors into ours, without statement values and without chaining the driver's exception."""
+    """Translate driver errors into the engine's, without statement values or a chained driver exception."""
     translated_error: Exception | None = None
     try:
         yield
@@ -334,18 +337,18 @@ def _is_unreachable(error: PostgresError) -> bool:
 def _convert_error(error: PostgresError, change: UserChange | None, username: str) -> Exception:
     code = str(error.sqlstate)
     original_text, safe_words, secrets = (
-        ("", (username,), ()) if change is None else (change.written, (change.username,), change.secrets)
+        ("", (username,), ()) if change is None else (change.original_text, (change.username,), change.secrets)
     )
     # asyncpg raises some errors itself: a lost connection has neither message nor severity.
     server_message = str(error.message or error)
-    wants_plaintext = code == _INTERNAL_ERROR and "plaintext password" in server_message.lower()  # Neon
+    requires_plaintext = code == _INTERNAL_ERROR and "plaintext password" in server_message.lower()  # Neon
     if code in _CODES_WITH_SAFE_DETAIL and error.detail:
         server_message += f": {error.detail}"
-    elif code == _TOO_LARGE:
+    elif code == _ROW_TOO_LARGE:
         server_message += "; grant the privileges to a group role and make the users members of that role"
     redacted_message = redact_message(server_message, original_text, safe_words, secrets)
     text = f"{error.severity or 'ERROR'}: {redacted_message} (SQLSTATE {code})"
-    if wants_plaintext:
+    if requires_plaintext:
         return StatementRejected(f"{text}; set password_authentication=password on the connection")
     if username and (login_error := _classify_login_error(error, server_message)):
         return login_error(text)

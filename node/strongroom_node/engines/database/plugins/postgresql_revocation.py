@@ -43,7 +43,7 @@ class TransactionalSession(Protocol):
     async def query(self, text: str, *arguments: Any) -> list[Any]:
         """Return the rows of a query."""
 
-    async def finish(self, statements: Sequence[str], end_command: str = "COMMIT") -> None:
+    async def finish_transaction(self, statements: Sequence[str], end_command: str = "COMMIT") -> None:
         """Run statements, end the transaction and begin the next. An error rolls the transaction back."""
 
 
@@ -135,7 +135,7 @@ class UserRevocation:
 
     async def _try_statements(self, statements: Sequence[str], end_command: str = "COMMIT") -> RequestError | None:
         try:
-            await self._session.finish(statements, end_command)
+            await self._session.finish_transaction(statements, end_command)
         except SystemUnreachable:
             raise
         except (StatementRejected, Unavailable) as error:

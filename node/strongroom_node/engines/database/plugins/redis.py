@@ -42,7 +42,7 @@ _log = structlog.get_logger("database")
 class RedisSession:
     """A Redis session. See `port.DatabaseSession`."""
 
-    server = ServerInfo(may_outlast=True)  # Redis cannot time out a command that arrives late
+    server = ServerInfo(may_outlast_timeout=True)  # Redis cannot time out a command that arrives late
 
     def __init__(self, connection: RedisConnection) -> None:
         self._connection = connection
@@ -53,7 +53,7 @@ class RedisSession:
             return await self._connection.execute(*arguments)
         except RedisError as error:
             change = change or UserChange("")
-            message = redact_message(str(error), change.written, (change.username, "acl|setuser"), change.secrets)
+            message = redact_message(str(error), change.original_text, (change.username, "acl|setuser"), change.secrets)
             if error.code in _TEMPORARY_CODES:
                 raise SystemUnreachable(message) from None
             if error.code in {"NOPERM", "NOAUTH"}:

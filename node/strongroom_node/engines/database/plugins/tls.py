@@ -19,11 +19,11 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
     if mode == "verify-full":
         verification = Verification.FULL
     else:
-        verification = Verification.CHAIN if mode == "verify-ca" or files.authority else Verification.NONE
-    context = create_client_context(verification, has_own_cas=bool(files.authority), minimum_version=None)
+        verification = Verification.CHAIN if mode == "verify-ca" or files.ca_certificates else Verification.NONE
+    context = create_client_context(verification, has_own_cas=bool(files.ca_certificates), minimum_version=None)
     try:
-        if files.authority:
-            trust_certificates(context, files.authority)
+        if files.ca_certificates:
+            trust_certificates(context, files.ca_certificates)
         if files.certificate:
             load_certificate(context, files.certificate, files.key)
     except ValueError:
@@ -35,7 +35,7 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
 
 def is_node_certificate_offered(mode: str, files: TLSFiles) -> bool:
     """Return whether asyncpg would build the context itself, and load a client certificate of the node's user."""
-    if mode not in {"allow", "prefer"} or files.authority or files.certificate:
+    if mode not in {"allow", "prefer"} or files.ca_certificates or files.certificate:
         return False
     # Unlike `Path`, these functions do not raise if the user has no home directory.
     default = os.path.expanduser("~/.postgresql/postgresql.crt")  # noqa: PTH111

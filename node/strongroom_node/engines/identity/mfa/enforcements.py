@@ -43,10 +43,10 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 
     await engine.store.mfa.put_enforcement(name, apply_fields)
     mounts = filter(None, map(engine.find_mount, lists["auth_method_accessors"]))
-    has_token = _TOKEN_AUTH_TYPE in lists["auth_method_types"] or any(
+    targets_token_auth = _TOKEN_AUTH_TYPE in lists["auth_method_types"] or any(
         mount.type == _TOKEN_AUTH_TYPE for mount in mounts
     )
-    return Response(warnings=[_TOKEN_WARNING]) if has_token else None
+    return Response(warnings=[_TOKEN_WARNING]) if targets_token_auth else None
 
 
 def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:
@@ -82,16 +82,20 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the enforcement."),
     "mfa_method_ids": StringList(
-        "IDs of the MFA methods; a login must pass one of them.", of="/identity/mfa/method", label="MFA methods"
+        "IDs of the MFA methods; a login must pass one of them.",
+        values_from="/identity/mfa/method",
+        label="MFA methods",
     ),
     "auth_method_accessors": StringList(
-        "Accessors of auth methods whose logins require MFA.", of="/sys/auth", label="Auth methods"
+        "Accessors of auth methods whose logins require MFA.", values_from="/sys/auth", label="Auth methods"
     ),
     "auth_method_types": StringList("Types of auth methods whose logins require MFA."),
     "identity_group_ids": StringList(
-        "IDs of groups whose members require MFA.", of="/identity/group/id", label="Groups"
+        "IDs of groups whose members require MFA.", values_from="/identity/group/id", label="Groups"
     ),
-    "identity_entity_ids": StringList("IDs of entities that require MFA.", of="/identity/entity/id", label="Entities"),
+    "identity_entity_ids": StringList(
+        "IDs of entities that require MFA.", values_from="/identity/entity/id", label="Entities"
+    ),
 }
 
 PATHS = (

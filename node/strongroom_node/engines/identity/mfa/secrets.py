@@ -3,9 +3,9 @@
 from typing import Final, cast
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.identity.mfa.gate import check_passcode
 from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.mfa.services.service import FactorRejected
+from strongroom_node.identity.mfa.validator import check_passcode
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
@@ -128,11 +128,11 @@ def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
 
 
 _METHOD: Final[dict[str, Field]] = {
-    "method_id": Text("ID of the TOTP method.", required=True, of="/identity/mfa/method", label="MFA method")
+    "method_id": Text("ID of the TOTP method.", required=True, values_from="/identity/mfa/method", label="MFA method")
 }
 _METHOD_AND_ENTITY: Final[dict[str, Field]] = {
     **_METHOD,
-    "entity_id": Text("ID of the entity.", required=True, of="/identity/entity/id", label="Entity"),
+    "entity_id": Text("ID of the entity.", required=True, values_from="/identity/entity/id", label="Entity"),
 }
 _PASSCODE: Final[dict[str, Field]] = {"passcode": Text("Current passcode.", required=True, secret=True)}
 

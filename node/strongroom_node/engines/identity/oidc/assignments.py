@@ -27,8 +27,12 @@ PATHS = ASSIGNMENTS.paths(
     "oidc/assignment/{name}",
     fields={
         "name": Text("Name of the assignment."),
-        "entity_ids": StringList("IDs of entities that may log in.", of="/identity/entity/id", label="Entities"),
-        "group_ids": StringList("IDs of groups whose members may log in.", of="/identity/group/id", label="Groups"),
+        "entity_ids": StringList(
+            "IDs of entities that may log in.", values_from="/identity/entity/id", label="Entities"
+        ),
+        "group_ids": StringList(
+            "IDs of groups whose members may log in.", values_from="/identity/group/id", label="Groups"
+        ),
     },
     describe=msgspec.structs.asdict,
     build_record=lambda before, request: apply_request_fields(before or Assignment(), request),

@@ -89,10 +89,11 @@ PATHS = CLIENTS.paths(
             default="confidential",
             choices=CLIENT_TYPES,
         ),
-        "key": Text("Name of the key that signs the client's ID tokens.", default=DEFAULT, of="oidc/key"),
+        "key": Text("Name of the key that signs the client's ID tokens.", default=DEFAULT, values_from="oidc/key"),
         "redirect_uris": StringList("Allowed redirect URIs."),
         "assignments": StringList(
-            f"Assignments that may log in; `{ALLOW_ALL}` for all entities, none if empty.", of="oidc/assignment"
+            f"Assignments that may log in; `{ALLOW_ALL}` for all entities, none if empty.",
+            values_from="oidc/assignment",
         ),
         "id_token_ttl": Duration("TTL of ID tokens.", default=DAY_SECONDS),
         "access_token_ttl": Duration("TTL of access tokens.", default=DAY_SECONDS),

@@ -30,16 +30,16 @@ class LoadedNamedKey:
 
     def sign(self, claims: dict[str, Any]) -> str:
         """Sign the claims as a JWT. Raise BadRequest if they exceed the size limit."""
-        public = self.record.signing.public
+        public = self.record.signing_key.public
         if self._private_key is None:
-            self._private_key = jws.load_private_key(self.record.signing)
+            self._private_key = jws.load_private_key(self.record.signing_key)
         if len(msgspec.json.encode(claims)) > jws.TOKEN_BYTES_MAX:
             raise BadRequest(f"the token would have more than {jws.TOKEN_BYTES_MAX} bytes")
         return jws.sign(self._private_key, public, claims)
 
     def iter_public_keys(self, now: int) -> Iterator[dict[str, str]]:
         """Yield the public keys to publish: the current key, the next key, and retired keys that have not expired."""
-        yield self.record.signing.public
+        yield self.record.signing_key.public
         yield self.record.next_key.public
         yield from (key.public for key in self.record.retired if key.expires_at > now)
 
@@ -94,18 +94,18 @@ def build_default_key(signing_key: SigningKey, next_key: SigningKey, now: int) -
         allowed_client_ids=(ANY,),
         rotation_period=DAY_SECONDS,
         verification_ttl=DAY_SECONDS,
-        signing=signing_key,
+        signing_key=signing_key,
         next_key=next_key,
-        rotated=now,
+        rotated_at=now,
     )
 
 
 def build_rotated_key(key: NamedKey, new_key_pair: SigningKey, now: int, verification_ttl: int) -> NamedKey:
     """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
-    retired_key = SigningKey(public=key.signing.public, expires_at=now + verification_ttl)
+    retired_key = SigningKey(public=key.signing_key.public, expires_at=now + verification_ttl)
     unexpired_keys = tuple(old_key for old_key in key.retired if old_key.expires_at > now)
     return msgspec.structs.replace(
-        key, signing=key.next_key, next_key=new_key_pair, retired=(*unexpired_keys, retired_key), rotated=now
+        key, signing_key=key.next_key, next_key=new_key_pair, retired=(*unexpired_keys, retired_key), rotated_at=now
     )
 
 

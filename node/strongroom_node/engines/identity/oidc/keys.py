@@ -23,7 +23,7 @@ VERIFICATION_PERIODS_MAX: Final = 10
 """Maximum `verification_ttl` in rotation periods, which bounds the number of published retired keys."""
 
 _DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
-_API_KEYS: Final = Records(
+_KEYS_WITH_DEFAULT: Final = Records(
     KEYS.prefix, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=sync_key_change, **RECORD_OPTIONS
 )
 """The keys as the API presents them: the default key appears even before it is generated."""
@@ -67,12 +67,14 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
                 if before is None
                 else keyring.build_rotated_key(before, new_pairs[1], now, before.verification_ttl).retired
             )
-            after = NamedKey(signing=new_pairs[0], next_key=new_pairs[1], retired=retired, rotated=now, **requested)
+            after = NamedKey(
+                signing_key=new_pairs[0], next_key=new_pairs[1], retired=retired, rotated_at=now, **requested
+            )
         elif before is None:
             raise BadRequest(f'key "{name}" was deleted concurrently')
         else:
             after = msgspec.structs.replace(before, **requested)
-        if after.algorithm != after.signing.public["alg"]:
+        if after.algorithm != after.signing_key.public["alg"]:
             raise BadRequest(f'the algorithm of key "{name}" was changed concurrently')
         KEYS.put(tx, name, before, after)
     await tx.commit()
@@ -96,7 +98,7 @@ async def rotate(engine: IdentityEngine, request: Request) -> Response | None:
 _NAME: Final = Text("Name of the key.")
 
 PATHS = (
-    *_API_KEYS.paths(
+    *_KEYS_WITH_DEFAULT.paths(
         "oidc/key/{name}",
         fields={
             "name": _NAME,

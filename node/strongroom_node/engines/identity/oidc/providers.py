@@ -135,7 +135,7 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
     clients = await CLIENTS.load_all(engine.store.oidc)
     key_names = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
     now = keyring.get_unix_time(engine)
-    keys = (keyring.find_named_key(engine, name) for name in sorted(key_names))  # one may be deleted between slices
+    keys = (keyring.find_named_key(engine, name) for name in sorted(key_names))  # a key may have been deleted meanwhile
     return build_plain_response(
         {"keys": [public for key in keys if key is not None for public in key.iter_public_keys(now)]}
     )
@@ -149,7 +149,7 @@ _LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
         "name": _NAME,
         "issuer": Text("Scheme, host and port of the issuer; empty for the active node's api_addr."),
         "allowed_client_ids": StringList(f"IDs of clients that may use it; {ANY} for all."),
-        "scopes_supported": StringList("Names of scopes that clients may request.", of="oidc/scope"),
+        "scopes_supported": StringList("Names of scopes that clients may request.", values_from="oidc/scope"),
     },
     read=read,
     write=write,

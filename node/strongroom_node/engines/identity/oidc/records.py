@@ -38,15 +38,15 @@ class NamedKey(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     allowed_client_ids: tuple[str, ...]
     rotation_period: int
     verification_ttl: int
-    signing: SigningKey
+    signing_key: SigningKey = msgspec.field(name="signing")
     next_key: SigningKey = msgspec.field(name="following")
     retired: tuple[SigningKey, ...] = ()
-    rotated: int
+    rotated_at: int = msgspec.field(name="rotated")
 
     @property
     def next_rotation_time(self) -> int:
         """Return the time of the next automatic rotation."""
-        return self.rotated + self.rotation_period
+        return self.rotated_at + self.rotation_period
 
     def allows_client(self, client_id: str) -> bool:
         """Return whether the key may sign tokens for this client."""

@@ -180,8 +180,8 @@ _CERTIFICATE_FIELDS: Final = {"certificate": Text("The certificate's identifier,
 
 def _build_paths() -> Iterator[Path]:
     role, issuer = (
-        {"role": Text("Name of the role.", of="roles")},
-        {"issuer_ref": Text("ID or name of the issuer.", of="issuers", label="Issuer")},
+        {"role": Text("Name of the role.", values_from="roles")},
+        {"issuer_ref": Text("ID or name of the issuer.", values_from="issuers", label="Issuer")},
     )
     acme_handlers = {
         "new-order": orders.new_order,
@@ -195,7 +195,7 @@ def _build_paths() -> Iterator[Path]:
         "key-change": accounts.roll_over_key,
         "revoke-cert": revocation.revoke,
     }
-    handlers = {"new-account": require_jws(accounts.new_account, with_key=True)}
+    handlers = {"new-account": require_jws(accounts.new_account, with_jwk=True)}
     handlers |= {pattern: require_jws(acme_handler) for pattern, acme_handler in acme_handlers.items()}
     for prefix, fields in (
         ("acme/", {}),
@@ -218,13 +218,13 @@ def _build_paths() -> Iterator[Path]:
             unauthenticated=True,
         )
         for pattern, handler in handlers.items():
-            identifiers = {name: field for name, field in _ID_FIELDS.items() if f"{{{name}}}" in pattern}
+            id_fields = {name: field for name, field in _ID_FIELDS.items() if f"{{{name}}}" in pattern}
             yield Path(
                 prefix + pattern,
-                fields={**_JWS_FIELDS, **fields, **identifiers},
+                fields={**_JWS_FIELDS, **fields, **id_fields},
                 update=handler,
                 unauthenticated=True,
-                where=Where.USUAL,
+                where=Where.DEFAULT,
                 help="ACME protocol endpoint.",
             )
         yield Path(

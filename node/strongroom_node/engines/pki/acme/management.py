@@ -54,8 +54,8 @@ async def set_account_status(engine: PKIEngine, request: Request) -> Response | 
         before = _load_account(tx, key_id)
         if before.status not in _STATUSES:
             raise BadRequest("the client has deactivated this account, which is final (RFC 8555, section 7.3.6)")
-        revoked = (before.revoked or engine.now()) if status == "revoked" else 0
-        account = msgspec.structs.replace(before, status=status, revoked=revoked)
+        revoked_at = (before.revoked_at or engine.now()) if status == "revoked" else 0
+        account = msgspec.structs.replace(before, status=status, revoked_at=revoked_at)
         ACCOUNTS.put(tx, key_id, before, account)
     await tx.commit()
     return Response(data=_describe_account(key_id, account))
@@ -76,7 +76,7 @@ def _describe_account(key_id: str, account: ACMEAccount) -> dict[str, Any]:
         "contacts": list(account.contact),
         "directory": directory,
         "created_time": format_timestamp(account.created),
-        "revoked_time": format_timestamp(account.revoked) if account.revoked else "",
+        "revoked_time": format_timestamp(account.revoked_at) if account.revoked_at else "",
         "eab": {"eab_id": account.binding, "directory": directory, "key_type": "hs"} if account.binding else {},
     }
 

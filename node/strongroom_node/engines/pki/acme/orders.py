@@ -149,8 +149,9 @@ async def _evaluate_order(
     )
     limits = call.engine.get_validity_limits(call.engine.get_issuer(call.engine.find_issuer(issuer)))
     role = _bound_validity(role, validity, limits.ttl_default, call)
-    if limits.behavior == "err":
-        limits = msgspec.structs.replace(limits, behavior="truncate")  # ACME clients cannot request a shorter TTL
+    if limits.leaf_not_after_behavior == "err":
+        # ACME clients cannot request a shorter TTL.
+        limits = msgspec.structs.replace(limits, leaf_not_after_behavior="truncate")
     decision = await evaluate_role(call.engine, role, cert_request, "", limits, call.engine.now())
     if not isinstance(decision, ApprovedRequest):
         raise ACMEProblem(problem_type, f"{decision[0].text} ({decision[0].rule})")
@@ -184,7 +185,9 @@ def _describe_order(call: ACMERequest, order_id: str, order: Order) -> dict[str,
         "status": compute_status(call.engine, order),
         "expires": format_timestamp(order.expires),
         "identifiers": [{"type": identifier.type, "value": identifier.value} for identifier in order.identifiers],
-        "authorizations": [f"{call.base_url}/authorization/{identifier}" for identifier in order.authorizations],
+        "authorizations": [
+            f"{call.base_url}/authorization/{authorization_id}" for authorization_id in order.authorizations
+        ],
         "finalize": f"{call.base_url}/order/{order_id}/finalize",
     }
     times = {"notBefore": order.not_before, "notAfter": order.not_after}
@@ -244,10 +247,8 @@ async def finalize_order(call: ACMERequest) -> Response:
     cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.key_spec)
     approved = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
     role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
-    signing_issuer, role_and_requester = (
-        resolve_signing_issuer(call.engine, reference),
-        (role_name, f"{REQUESTER_PREFIX}{call.account_id}"),
-    )
+    signing_issuer = resolve_signing_issuer(call.engine, reference)
+    role_and_requester = role_name, f"{REQUESTER_PREFIX}{call.account_id}"
     signing_key = signing_issuer.signer.key
     try:
         issued, store = await call.engine.run_steps(

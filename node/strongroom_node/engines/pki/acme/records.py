@@ -66,7 +66,7 @@ class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The ID of the external account binding (EAB) that the account was registered with, if any."""
     last_not_after: int = msgspec.field(name="until", default=0)
     """The latest expiry of its certificates; 0 if it has none, or if an earlier release wrote the record."""
-    revoked: int = 0
+    revoked_at: int = msgspec.field(name="revoked", default=0)
     """When an operator revoked the account; 0 if it is not revoked."""
 
 
@@ -125,7 +125,7 @@ ORDERS: Final = Records("acme/order/", Order)
 
 
 def is_id(text: str) -> bool:
-    """Return whether text can identify an account or an EAB. Ours are alphanumeric, and those from Vault are UUIDs."""
+    """Return whether text can identify an account or an EAB. Generated IDs are alphanumeric; Vault's are UUIDs."""
     return _ID.fullmatch(text) is not None
 
 

@@ -69,13 +69,13 @@ def _is_owner(call: ACMERequest, certificate: ParsedCertificate) -> bool:
 async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
     """Suggest a renewal window: in the last third of the validity period, or immediately if revoked."""
     build_directory_url(engine, get_directory_path(request))
-    key_id, _, serial = request.fields["certificate"].partition(".")
+    encoded_key_id, _, serial = request.fields["certificate"].partition(".")
     try:
         match = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
-        issuer = decode_base64url(key_id)
+        authority_key_id = decode_base64url(encoded_key_id)
     except (Base64Invalid, OverflowError):
-        match, issuer = None, b""
-    if match is None or decode_authority_key_id(match[0].extensions) != issuer:
+        match, authority_key_id = None, b""
+    if match is None or decode_authority_key_id(match[0].extensions) != authority_key_id:
         return build_problem_response(engine, ACMEProblem("notFound", "certificate not found"))
     not_before, not_after = (
         int(time.timestamp()) for time in (match[0].not_valid_before_utc, match[0].not_valid_after_utc)

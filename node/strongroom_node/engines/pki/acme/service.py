@@ -97,13 +97,13 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
 _VERBATIM_ROLE: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
 
 
-def require_jws(handler: ACMEHandler, *, with_key: bool = False) -> Handler:
-    """Wrap a handler with JWS authentication. Set `with_key` if requests carry a `jwk` instead of a `kid`."""
+def require_jws(handler: ACMEHandler, *, with_jwk: bool = False) -> Handler:
+    """Wrap a handler with JWS authentication. Set `with_jwk` if requests carry a `jwk` instead of a `kid`."""
 
     async def handle(engine: PKIEngine, request: Request) -> Response:
         build_directory_url(engine, "")
         try:
-            return await handler(await _authenticate(engine, request, with_key=with_key))
+            return await handler(await _authenticate(engine, request, with_jwk=with_jwk))
         except ACMEProblem as problem:
             return build_problem_response(engine, problem)
         except BadRequest as error:
@@ -136,7 +136,7 @@ def new_nonce(engine: PKIEngine) -> str:
     return generate_nonce(engine.view.get(NONCE_KEY_PATH) or b"", engine.now())
 
 
-async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) -> ACMERequest:
+async def _authenticate(engine: PKIEngine, request: Request, *, with_jwk: bool) -> ACMERequest:
     """Verify a signed request. Raises ACMEProblem.
 
     The nonce is recorded here only if the request has an account. Otherwise the handler records it once it
@@ -146,8 +146,8 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_key: bool) 
     base_url, jws = build_directory_url(engine, directory), parse_jws(request.fields)
     if ("jwk" in jws.header) == ("kid" in jws.header):
         raise ACMEProblem("malformed", "the header must have either jwk or kid")
-    if with_key != ("jwk" in jws.header) and not request.relative.endswith("/revoke-cert"):
-        raise ACMEProblem("malformed", f"this request must have {'jwk' if with_key else 'kid'} in its header")
+    if with_jwk != ("jwk" in jws.header) and not request.relative.endswith("/revoke-cert"):
+        raise ACMEProblem("malformed", f"this request must have {'jwk' if with_jwk else 'kid'} in its header")
     account_id, account = "", None
     if "kid" in jws.header:
         account_id, account = _load_account(engine, str(jws.header["kid"]), base_url, directory)

@@ -12,7 +12,7 @@ from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_blocks
 
 _NAT64_NETWORKS: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
 """NAT64 prefixes, which embed IPv4 addresses (RFC 6052, RFC 8215)."""
-_METADATA: Final = frozenset(
+_METADATA_ADDRESSES: Final = frozenset(
     ip_address(text) for text in ("fd00:ec2::254", "100.100.100.200", "168.63.129.16", "192.0.0.192")
 )
 """Cloud metadata services outside the link-local ranges, which serve credentials to their machines."""
@@ -62,5 +62,5 @@ def _is_restricted(address: IPv4Address | IPv6Address) -> bool:
         or address.is_multicast
         or address.is_unspecified
         or (isinstance(address, IPv4Address) and (address.is_reserved or int(address) >> 24 == 0))
-        or address in _METADATA
+        or address in _METADATA_ADDRESSES
     )

@@ -71,7 +71,7 @@ class _CRLStream:
 async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
     """Return the delta CRL in DER, or b"" if the issuer has no CRL."""
     delta = await find_delta(engine, _resolve_ca(engine, request))
-    return b"" if delta is None else delta.list
+    return b"" if delta is None else delta.der
 
 
 def _load_complete_crl(engine: PKIEngine, request: Request) -> bytes:
@@ -157,7 +157,7 @@ def _serve_complete_crl(engine: PKIEngine, request: Request, content_type: str) 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
     ca_id = _resolve_ca(engine, request)
     delta = await find_delta(engine, ca_id)
-    number, der = (0, b"") if delta is None else (delta.number, delta.list)
+    number, der = (0, b"") if delta is None else (delta.number, delta.der)
     return build_conditional_response(engine, request, (ca_id, number), lambda: _encode_file(der, content_type))
 
 
@@ -299,7 +299,7 @@ _CONFIG: Final[dict[str, Field]] = {
 
 def _build_paths() -> Iterable[Path]:
     issuer: dict[str, Any] = {
-        "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")
+        "issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer")
     }
     complete_handlers: dict[str, Handler] = {"": read_der, "/pem": read_pem}
     delta_handlers: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}

@@ -151,7 +151,7 @@ def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) 
 
 
 def _build_paths() -> Iterable[Path]:
-    issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")}
+    issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer")}
     serial = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
     for pattern, handler, fields, help_text in (
         ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),
@@ -175,7 +175,7 @@ def _build_paths() -> Iterable[Path]:
             read=handler,
             unauthenticated=True,
             record=record,
-            response_fields=responses.STORED,
+            response_fields=responses.STORED_CERTIFICATE,
             help=help_text,
         )
 

@@ -115,8 +115,10 @@ async def _check_intermediate(
     if is_verbatim:
         cert_request = msgspec.structs.replace(cert_request, names=(), addresses=(), uris=())
     limits = engine.get_validity_limits(signing_issuer.issuer)
-    if limits.behavior != "always_enforce_err" and not request.get("enforce_leaf_not_after_behavior", False):
-        limits = msgspec.structs.replace(limits, behavior="truncate")
+    if limits.leaf_not_after_behavior != "always_enforce_err" and not request.get(
+        "enforce_leaf_not_after_behavior", False
+    ):
+        limits = msgspec.structs.replace(limits, leaf_not_after_behavior="truncate")
     decision = await evaluate_role(engine, role, cert_request, "", limits, signing_issuer.now)
     if not isinstance(decision, ApprovedRequest):
         raise BadRequest(*decision[0])
@@ -180,14 +182,14 @@ _INTERMEDIATE_FIELDS: Final[dict[str, Field]] = {
     ),
     "use_csr_values": Bool("Whether to copy the subject and extensions from the CSR."),
     "issuer_ref": Text(
-        "Signing issuer: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+        "Signing issuer: `default`, its ID or its name.", default="default", values_from="issuers", label="Issuer"
     ),
 }
 _SELF_ISSUED_FIELDS: Final[dict[str, Field]] = {
     "certificate": Text("The self-issued CA certificate in PEM.", required=True, syntax="file"),
     "require_matching_certificate_algorithms": Bool("Whether the certificate's key type must match the issuer's."),
     "issuer_ref": Text(
-        "Signing issuer: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+        "Signing issuer: `default`, its ID or its name.", default="default", values_from="issuers", label="Issuer"
     ),
 }
 

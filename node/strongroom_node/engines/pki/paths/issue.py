@@ -203,7 +203,7 @@ async def _issue_certificate(
     if csr is None and role.key_type == "rsa" and not role.no_store:
         engine.require_active()  # fail before slow key generation; the write checks again
     secret = (
-        Secret(LEASE.name, ttl=decision.lifetime.not_after - signing_issuer.now, renewable=False)
+        Secret(LEASE.name, ttl=decision.validity.not_after - signing_issuer.now, renewable=False)
         if role.generate_lease
         else None
     )
@@ -252,7 +252,7 @@ def _build_response_data(
     data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, output_format)
     if block is not None:
         add_private_key(data, block, role.key_type, output_format)
-    data["not_before"] = approved.lifetime.not_before
+    data["not_before"] = approved.validity.not_before
     data["authority_key_id"] = (signing_issuer.signer.key_id.key_identifier or b"").hex(":")
     return data, store
 
@@ -286,15 +286,15 @@ def _describe_dry_run(decision: ApprovedRequest | tuple[RuleViolation, ...]) -> 
     data: dict[str, Any] = {"would_issue": True, "refusals": [], "common_name": decision.common_name}
     data |= {field: list(getattr(decision, field)) for field in ("hosts", "emails", "addresses", "uris", "user_ids")}
     data["others"] = [f"{oid};UTF8:{value}" for oid, value in decision.other_sans]
-    data["not_before"] = format_timestamp(decision.lifetime.not_before)
-    data["not_after"] = format_timestamp(decision.lifetime.not_after)
+    data["not_before"] = format_timestamp(decision.validity.not_before)
+    data["not_after"] = format_timestamp(decision.validity.not_after)
     return Response(data=data, warnings=list(decision.warnings))
 
 
 _COMMON_FIELDS: Final[dict[str, Field]] = {
     **FIELDS,
     **FORMAT_FIELDS,
-    "role": Text("Name of the role.", of="roles"),
+    "role": Text("Name of the role.", values_from="roles"),
     "issuer_ref": Ignored(
         "the role determines the issuer; use the path issuer/<ref>/... to override it", default="default"
     ),
@@ -313,7 +313,9 @@ _SIGN_FIELDS: Final[dict[str, Field]] = {**_COMMON_FIELDS, "csr": CSR_FIELD}
 _VERBATIM_FIELDS: Final[dict[str, Field]] = {
     **_SIGN_FIELDS,
     "issuer_ref": Text(
-        "Signing issuer. The caller also needs access to issuer/<ref>/sign-verbatim.", of="issuers", label="Issuer"
+        "Signing issuer. The caller also needs access to issuer/<ref>/sign-verbatim.",
+        values_from="issuers",
+        label="Issuer",
     ),
     "key_usage": StringList("Key usages.", default=["DigitalSignature", "KeyAgreement", "KeyEncipherment"]),
     "ext_key_usage": StringList("Extended key usages, by name."),
@@ -325,10 +327,10 @@ _VERBATIM_FIELDS: Final[dict[str, Field]] = {
     ),
 }
 _ROLE_IN_BODY: Final[dict[str, Field]] = {
-    "role": Text("Name of the role. The caller also needs access to sign-verbatim/<role>.", of="roles")
+    "role": Text("Name of the role. The caller also needs access to sign-verbatim/<role>.", values_from="roles")
 }
 _ISSUER_FIELDS: Final[dict[str, Field]] = {
-    "issuer_ref": Text("Signing issuer: `default`, its ID or its name.", of="issuers", label="Issuer")
+    "issuer_ref": Text("Signing issuer: `default`, its ID or its name.", values_from="issuers", label="Issuer")
 }
 
 

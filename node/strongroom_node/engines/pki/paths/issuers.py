@@ -62,14 +62,14 @@ def describe_issuer(engine: PKIEngine, issuer_id: str) -> dict[str, Any]:
         "leaf_not_after_behavior": stored.leaf_not_after_behavior,
         "revocation_signature_algorithm": stored.revocation_signature_algorithm,
         "usage": ",".join(sorted({*stored.usage, "read-only"})),
-        "revoked": bool(stored.revoked),
-        "enable_aia_url_templating": stored.addresses is not None and stored.addresses.enable_templating,
+        "revoked": bool(stored.revoked_at),
+        "enable_aia_url_templating": stored.urls is not None and stored.urls.enable_templating,
         **{field: [] for field in URL_LIST_NAMES},
     }
-    if stored.addresses is not None and stored.addresses.has_urls:
-        data |= {field: getattr(stored.addresses, field) or None for field in URL_LIST_NAMES}
-    if stored.revoked:
-        data |= {"revocation_time": stored.revoked, "revocation_time_rfc3339": format_timestamp(stored.revoked)}
+    if stored.urls is not None and stored.urls.has_urls:
+        data |= {field: getattr(stored.urls, field) or None for field in URL_LIST_NAMES}
+    if stored.revoked_at:
+        data |= {"revocation_time": stored.revoked_at, "revocation_time_rfc3339": format_timestamp(stored.revoked_at)}
     return data
 
 
@@ -91,7 +91,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
         if request.has("manual_chain"):
             chain = _resolve_manual_chain(request.fields["manual_chain"], directory, issuer_id)
             after = msgspec.structs.replace(after, manual_chain=chain)
-        if after.revoked and ISSUING in after.usage:
+        if after.revoked_at and ISSUING in after.usage:
             raise BadRequest(
                 "This issuer was revoked; unable to modify its usage to include certificate signing again. "
                 "Remove issuing-certificates from `usage`."
@@ -118,7 +118,7 @@ def _list_algorithms(issuer: LoadedIssuer) -> list[str]:
 
 def _reset_settings(issuer: Issuer, usage: tuple[str, ...]) -> Issuer:
     return Issuer(
-        certificate=issuer.certificate, key=issuer.key, chain=issuer.chain, usage=usage, revoked=issuer.revoked
+        certificate=issuer.certificate, key=issuer.key, chain=issuer.chain, usage=usage, revoked_at=issuer.revoked_at
     )
 
 
@@ -139,8 +139,8 @@ def _apply_request(issuer: Issuer, request: Request) -> Issuer:
         if algorithm and algorithm not in _ALGORITHM_NAMES:
             raise BadRequest(f"Unknown signature algorithm value; valid values are {', '.join(ALGORITHMS)}")
     if any(request.has(field) for field in (*URL_LIST_NAMES, "enable_aia_url_templating")):
-        urls = update_urls(issuer.addresses or CertificateURLs(), request, "enable_aia_url_templating")
-        changes["addresses"] = None if urls == CertificateURLs() else urls
+        urls = update_urls(issuer.urls or CertificateURLs(), request, "enable_aia_url_templating")
+        changes["urls"] = None if urls == CertificateURLs() else urls
     return msgspec.structs.replace(issuer, **changes)
 
 
@@ -259,7 +259,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer"),
+    "issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer"),
     "issuer_name": Text("Name of the issuer."),
     "leaf_not_after_behavior": Text(
         "Behavior if a certificate would outlive the issuer: err, truncate, permit or always_enforce_err.",
@@ -275,7 +275,7 @@ _FIELDS: Final[dict[str, Field]] = {
     **URL_FIELDS,
 }
 _CONFIG_FIELDS: Final[dict[str, Field]] = {
-    "default": Text("ID or name of the default issuer.", of="issuers"),
+    "default": Text("ID or name of the default issuer.", values_from="issuers"),
     "default_follows_latest_issuer": Bool("Whether each new issuer with a key becomes the default."),
 }
 
@@ -301,7 +301,7 @@ PATHS = (
     ),
     Path(
         "root/replace",
-        fields={"default": Text("The issuer that becomes the default.", default="next", of="issuers")},
+        fields={"default": Text("The issuer that becomes the default.", default="next", values_from="issuers")},
         update=write_config,
         help="Make the next root the default issuer.",
         title="Switch to the next root",

@@ -243,7 +243,7 @@ PATHS = (
     Path(
         "key/{key_ref}",
         fields={
-            "key_ref": Text("`default`, or the key's id or name.", of="keys", label="Key"),
+            "key_ref": Text("`default`, or the key's id or name.", values_from="keys", label="Key"),
             "key_name": Text("Name of the key."),
         },
         read=read,
@@ -254,7 +254,7 @@ PATHS = (
     ),
     Path(
         "config/keys",
-        fields={"default": Text("ID or name of the default key.", of="keys")},
+        fields={"default": Text("ID or name of the default key.", values_from="keys")},
         read=read_config,
         update=write_config,
         help="Read or set the default key.",

@@ -212,7 +212,7 @@ def _prepare_crl(
 
 
 _COMMON_FIELDS: Final[dict[str, Field]] = {
-    "issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer"),
+    "issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer"),
     "crl_number": Int("The CRL number."),
     "delta_crl_base_number": Int("Number of the base CRL for a delta CRL; -1 for a complete CRL.", default=-1),
     "next_update": Text("Validity period of the CRL.", default="72h"),

@@ -146,10 +146,10 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         directory = load_directory(tx, ISSUER_DIRECTORY)
         issuer_id = find_issuer(directory, request.fields["issuer_ref"])
         issuer = load_issuer(tx, issuer_id)
-        revoked_at = issuer.stored.revoked or engine.now()
-        if not issuer.stored.revoked:
+        revoked_at = issuer.stored.revoked_at or engine.now()
+        if not issuer.stored.revoked_at:
             usage = tuple(allowed_usage for allowed_usage in issuer.stored.usage if allowed_usage != ISSUING)
-            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, revoked=revoked_at, usage=usage))
+            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, revoked_at=revoked_at, usage=usage))
         parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked_at)
     await tx.commit()
     if parent_ca_id:
@@ -216,7 +216,7 @@ PATHS = (
     ),
     Path(
         "issuer/{issuer_ref}/revoke",
-        fields={"issuer_ref": Text("`default`, or the issuer's id or name.", of="issuers", label="Issuer")},
+        fields={"issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer")},
         update=revoke_issuer,
         response_fields=responses.ISSUER,
         frees_storage=True,

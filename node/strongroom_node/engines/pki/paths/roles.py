@@ -155,7 +155,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the role."),
     "backend": Ignored("the mount is determined by the request path"),
     "issuer_ref": Text(
-        "Signing issuer: `default`, its ID or its name.", default="default", of="issuers", label="Issuer"
+        "Signing issuer: `default`, its ID or its name.", default="default", values_from="issuers", label="Issuer"
     ),
     # --- names
     "allowed_domains": StringList("Domains that certificates may be issued for.", common=True),

@@ -195,7 +195,9 @@ _NEW_KEY_FIELDS: Final[dict[str, Field]] = {
         choices=_KEY_SOURCES,
         label="Private key",
     ),
-    "key_ref": Text("Existing key to use: `default`, its ID or its name.", default="default", of="keys", label="Key"),
+    "key_ref": Text(
+        "Existing key to use: `default`, its ID or its name.", default="default", values_from="keys", label="Key"
+    ),
     "managed_key_id": Ignored("managed keys are a feature of Vault Enterprise"),
     "managed_key_name": Ignored("managed keys are a feature of Vault Enterprise"),
 }

@@ -216,7 +216,7 @@ PATHS = (
                 "Only certificates that expire before this time, such as 2030-01-31T00:00:00Z.", query=True
             ),
             "issuer": Text("Only certificates from this issuer.", query=True),
-            "role": Text("Only certificates from this role.", query=True, of="roles"),
+            "role": Text("Only certificates from this role.", query=True, values_from="roles"),
             "unreplaced": Bool(
                 "Only certificates that have not been replaced by a later one for the same names.", query=True
             ),

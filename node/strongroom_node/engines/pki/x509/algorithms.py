@@ -79,7 +79,7 @@ def _describe_ecdsa(bits: int, is_prehashed: bool) -> SignatureAlgorithm:
         f"ECDSAWithSHA{bits}",
         _encode_identifier(_ECDSA_OIDS[bits]),
         SignatureScheme(HASHES[bits], is_prehashed=is_prehashed),
-        (ec.ECDSA(_select_input(bits, is_prehashed)),),
+        (ec.ECDSA(_select_hash_argument(bits, is_prehashed)),),
     )
 
 
@@ -91,17 +91,17 @@ def _describe_rsa(bits: int, use_pss: bool, is_prehashed: bool) -> SignatureAlgo
             f"SHA{bits}WithRSA",
             _encode_identifier(_RSA_OIDS[bits], _NULL),
             SignatureScheme(digest, is_prehashed=is_prehashed),
-            (padding.PKCS1v15(), _select_input(bits, is_prehashed)),
+            (padding.PKCS1v15(), _select_hash_argument(bits, is_prehashed)),
         )
     return SignatureAlgorithm(
         f"SHA{bits}WithRSAPSS",
         _encode_identifier(Signature.RSASSA_PSS, _encode_pss_parameters(bits)),
         SignatureScheme(digest, digest.digest_size, is_prehashed),
-        (padding.PSS(padding.MGF1(digest), digest.digest_size), _select_input(bits, is_prehashed)),
+        (padding.PSS(padding.MGF1(digest), digest.digest_size), _select_hash_argument(bits, is_prehashed)),
     )
 
 
-def _select_input(bits: int, is_prehashed: bool) -> HashAlgorithm | utils.Prehashed:
+def _select_hash_argument(bits: int, is_prehashed: bool) -> HashAlgorithm | utils.Prehashed:
     return utils.Prehashed(HASHES[bits]) if is_prehashed else HASHES[bits]
 
 

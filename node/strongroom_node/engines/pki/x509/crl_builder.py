@@ -24,7 +24,7 @@ from strongroom_node.engines.pki.x509.der import (
 from strongroom_node.engines.pki.x509.signer import CASigner
 
 _VERSION_2: Final = encode_integer(1)
-_REASON: Final = bytes.fromhex("300c300a0603551d1504030a01")
+_REASON_EXTENSION_PREFIX: Final = bytes.fromhex("300c300a0603551d1504030a01")
 """The encoded reasonCode entry extension, without the reason itself, which is the last byte."""
 
 
@@ -38,7 +38,7 @@ class CRLFrame(NamedTuple):
 
 def encode_entry(serial: int, revoked_at: int, reason: int = 0) -> bytes:
     """Encode a CRL entry: the serial number, the revocation time, and the reason unless it is unspecified."""
-    reason_extension = _REASON + bytes((reason,)) if reason else b""
+    reason_extension = _REASON_EXTENSION_PREFIX + bytes((reason,)) if reason else b""
     return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked_at) + reason_extension)
 
 

@@ -94,7 +94,7 @@ class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
     uris: tuple[str, ...]
     user_ids: tuple[str, ...]
     other_sans: tuple[tuple[str, str], ...] = msgspec.field(name="others", default=())
-    lifetime: ValidityPeriod = NO_VALIDITY
+    validity: ValidityPeriod = msgspec.field(name="lifetime", default=NO_VALIDITY)
     warnings: tuple[str, ...] = ()
 
 
@@ -227,7 +227,7 @@ def build_leaf_template(
     if csr is not None:
         _copy_extensions(csr, extensions)
     extensions.update(encode_url_extensions(urls))
-    return CertificateTemplate(subject, approved.lifetime.not_before, approved.lifetime.not_after, extensions)
+    return CertificateTemplate(subject, approved.validity.not_before, approved.validity.not_after, extensions)
 
 
 def _copy_extensions(csr: CSR, extensions: Extensions) -> None:

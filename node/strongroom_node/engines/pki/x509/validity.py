@@ -49,7 +49,7 @@ class ValidityLimits(msgspec.Struct, frozen=True):
     ttl_default: int
     ttl_max: int
     issuer_not_after: int | None = None
-    behavior: str = "err"
+    leaf_not_after_behavior: str = msgspec.field(name="behavior", default="err")
 
 
 class ValidityPeriod(msgspec.Struct, frozen=True):
@@ -85,7 +85,7 @@ def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLim
     not_before, backdating_warnings = _choose_not_before(role, requested, now)
     not_after, warnings = _choose_not_after(role, requested, limits, now)
     if limits.issuer_not_after is not None:
-        not_after = _limit_to_issuer_expiry(not_after, limits.issuer_not_after, limits.behavior, now)
+        not_after = _limit_to_issuer_expiry(not_after, limits.issuer_not_after, limits.leaf_not_after_behavior, now)
     if role.not_after_bound not in NOT_AFTER_BOUNDS and not_after > parse_timestamp(
         role.not_after_bound, "not_after_bound"
     ):

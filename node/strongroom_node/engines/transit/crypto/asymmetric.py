@@ -195,13 +195,14 @@ class RSAVersion(SigningVersion):
             raise BadRequest(f"unsupported rsa signature algorithm {options.scheme[:32]}")
         if options.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
-        salt_bytes_max = self.kind.bits // 8 - options.hash.digest_size - 2
-        if options.salt > salt_bytes_max:
-            raise BadRequest(f"requested salt length {options.salt} is invalid")
-        if options.salt == SALT_AUTO:
+        salt_bytes_max = self.key_type.bits // 8 - options.hash.digest_size - 2
+        if options.salt_length > salt_bytes_max:
+            raise BadRequest(f"requested salt length {options.salt_length} is invalid")
+        if options.salt_length == SALT_AUTO:
             return padding.PSS(padding.MGF1(options.hash), salt_bytes_max if is_signing else padding.PSS.AUTO)
         return padding.PSS(
-            padding.MGF1(options.hash), options.hash.digest_size if options.salt == SALT_HASH else options.salt
+            padding.MGF1(options.hash),
+            options.hash.digest_size if options.salt_length == SALT_HASH else options.salt_length,
         )
 
 
@@ -301,7 +302,7 @@ class ECDSAVersion(SigningVersion):
     @property
     def _coordinate_bytes(self) -> int:
         """Return the size of one coordinate in bytes."""
-        curve = self.kind.curve
+        curve = self.key_type.curve
         return 0 if curve is None else (curve.key_size + 7) // 8
 
     def _prepare_digest(self, data: bytes, options: SignatureOptions) -> tuple[bytes, ec.ECDSA]:
@@ -382,8 +383,8 @@ class MLDSAVersion(SigningVersion):
         return True
 
 
-def build_ed25519_record(private: ed25519.Ed25519PrivateKey, mac: bytes = b"") -> VersionRecord:
+def build_ed25519_record(private: ed25519.Ed25519PrivateKey, hmac_key: bytes = b"") -> VersionRecord:
     """Build the version record for an Ed25519 key."""
     public = private.public_key()
     secret = private.private_bytes_raw() + public.public_bytes_raw()
-    return VersionRecord(type="ed25519", secret=secret, public=encode_public_der(public), mac=mac)
+    return VersionRecord(type="ed25519", secret=secret, public=encode_public_der(public), hmac_key=hmac_key)

@@ -52,7 +52,7 @@ async def pin_external_key(keys: ExternalKeys, reference: str) -> VersionRecord:
     return VersionRecord(
         type=EXTERNAL_TYPE,
         public=public,
-        mac=random_bytes(HMAC_KEY_BYTES),
+        hmac_key=random_bytes(HMAC_KEY_BYTES),
         external_key_ref=reference,
         key_check=b"" if public else await keys.encrypt(reference, _CHECK_PLAINTEXT),
     )
@@ -91,7 +91,7 @@ class ExternalVersion:
         if isinstance(public_key, rsa.RSAPublicKey) and options.scheme != "pkcs1v15" and options.hash is not None:
             if options.scheme != "pss":
                 raise BadRequest(f"unsupported rsa signature algorithm {options.scheme[:32]}")
-            salt_bytes = options.salt if options.salt > 0 else options.hash.digest_size
+            salt_bytes = options.salt_length if options.salt_length > 0 else options.hash.digest_size
             if salt_bytes > public_key.key_size // 8 - options.hash.digest_size - 2:
                 raise BadRequest(f"requested salt length {salt_bytes} is invalid")
         scheme = SignatureScheme(options.hash, salt_bytes, options.prehashed)

@@ -32,13 +32,13 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
     `secret` is the key itself: raw bytes for ciphers and HMAC, seed and public key (64 bytes) for Ed25519, and PKCS#8
     for RSA, ECDSA and ML-DSA (the seed only). It is empty if only the public key was imported. `public` is a DER
-    SubjectPublicKeyInfo, `mac` is the HMAC key, and `chain` holds DER certificates.
+    SubjectPublicKeyInfo, and `chain` holds DER certificates.
     """
 
     type: str
     secret: bytes = b""
     public: bytes = b""
-    mac: bytes = b""
+    hmac_key: bytes = msgspec.field(name="mac", default=b"")
     chain: tuple[bytes, ...] = ()
     external_key_ref: str = ""
     key_check: bytes = b""
@@ -52,18 +52,18 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 class KeyVersion:
     """A loaded key version. Versions of all key types can compute HMACs."""
 
-    __slots__ = ("_macs", "kind", "stored")
+    __slots__ = ("_macs", "key_type", "stored")
 
     def __init__(self, stored: VersionRecord) -> None:
         self.stored = stored
-        self.kind: KeyType = KEY_TYPES[stored.type]
+        self.key_type: KeyType = KEY_TYPES[stored.type]
         self._macs: dict[str, HMAC] = {}
 
     def compute_hmac(self, algorithm: str, data: bytes) -> bytes:
         """Compute the HMAC of the data. `algorithm` is a name in `HASHES`."""
         keyed_mac = self._macs.get(algorithm)
         if keyed_mac is None:
-            keyed_mac = self._macs[algorithm] = HMAC(self.stored.mac, HASHES[algorithm])
+            keyed_mac = self._macs[algorithm] = HMAC(self.stored.hmac_key, HASHES[algorithm])
         keyed_mac = keyed_mac.copy()
         keyed_mac.update(data)
         return keyed_mac.finalize()
@@ -102,16 +102,16 @@ class CipherVersion(KeyVersion):
         self._cipher = self._create_cipher(stored.secret)
 
     def _create_cipher(self, secret: bytes) -> AEADCipher:
-        cipher_class = self.kind.cipher
+        cipher_class = self.key_type.cipher
         if cipher_class is None:
-            raise ValueError(f"{self.kind.name} is not a cipher")
+            raise ValueError(f"{self.key_type.name} is not a cipher")
         return cipher_class(secret)
 
     def encrypt(
         self, key: TransitKey, plaintext: bytes, context: bytes, associated_data: bytes, random: Random = random_bytes
     ) -> bytes:
         """Encrypt a plaintext and return the nonce, ciphertext and tag, concatenated."""
-        size = self.kind.nonce_bytes
+        size = self.key_type.nonce_bytes
         cipher = self._cipher
         if not key.derived:
             nonce = random(size)
@@ -126,12 +126,12 @@ class CipherVersion(KeyVersion):
 
     def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:
         """Authenticate and decrypt a ciphertext."""
-        size = self.kind.nonce_bytes
+        size = self.key_type.nonce_bytes
         if len(blob) < size + _TAG_BYTES:
             raise BadRequest("invalid ciphertext length")
         cipher = self._cipher
         if key.derived:
-            cipher = self._create_cipher(self._derive_key(key, context)[: self.kind.key_bytes])
+            cipher = self._create_cipher(self._derive_key(key, context)[: self.key_type.key_bytes])
         try:
             return cipher.decrypt(blob[:size], blob[size:], associated_data or None)
         except InvalidTag:
@@ -140,5 +140,5 @@ class CipherVersion(KeyVersion):
     def _derive_key(self, key: TransitKey, context: bytes) -> bytes:
         if not context:
             raise BadRequest(CONTEXT_MISSING)
-        size = self.kind.key_bytes + (NONCE_KEY_BYTES if key.convergent else 0)
+        size = self.key_type.key_bytes + (NONCE_KEY_BYTES if key.convergent else 0)
         return derive_key_bytes(key.kdf, self.stored.secret, context, size)

@@ -9,9 +9,9 @@ _MODULES: Final = ("duo", "okta", "pingid")
 """One module per method type, imported on first use."""
 
 
-def load_validator(kind: str) -> FactorValidator:
+def load_validator(method_type: str) -> FactorValidator:
     """Return the validation function of a method type. Raise KeyError if the type is unknown."""
-    if kind not in _MODULES:
-        raise KeyError(kind)
-    confirm: FactorValidator = import_module(f"{__name__}.{kind}").confirm
+    if method_type not in _MODULES:
+        raise KeyError(method_type)
+    confirm: FactorValidator = import_module(f"{__name__}.{method_type}").confirm
     return confirm

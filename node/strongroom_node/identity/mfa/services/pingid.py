@@ -20,7 +20,7 @@ from strongroom_node.identity.mfa.services.service import (
     ServiceUser,
     get_nested,
 )
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 _API_VERSION: Final = "4.9"
 _SUCCESS_ERROR_ID: Final = 200
@@ -62,9 +62,9 @@ def sign_payload(settings: PingIDSettings, payload: dict[str, Any]) -> bytes:
 
 
 def verify_response(settings: PingIDSettings, body: bytes) -> Any:
-    """Return the payload of a signed response. Raise WebFailed unless it is signed with the configured key."""
+    """Return the payload of a signed response. Raise WebRequestFailed unless it is signed with the configured key."""
     try:
         verified = jws.deserialize_compact(body, OctKey.import_key(settings.key), registry=_REGISTRY)
         return json.loads(verified.payload)
     except (JoseError, ValueError):
-        raise WebFailed("failed to verify the signature of the PingID response") from None
+        raise WebRequestFailed("failed to verify the signature of the PingID response") from None

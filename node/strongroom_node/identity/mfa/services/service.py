@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from strongroom_node.sdk.web import WebFailed, WebResponse, send_request
+from strongroom_node.sdk.web import WebRequestFailed, WebResponse, send_request
 
 CONFIRM_TIMEOUT_SECONDS: Final = 55.0
 """Time allowed for a user to confirm on a device. CLI clients time out after a minute."""
@@ -28,7 +28,7 @@ class SendRequest(Protocol):
         body: bytes | None = None,
         seconds: float = ...,
     ) -> WebResponse:
-        """Send the request and return the response. Raise WebFailed if it fails."""
+        """Send the request and return the response. Raise WebRequestFailed if it fails."""
         ...
 
 
@@ -56,7 +56,7 @@ class FactorValidator(Protocol):
     async def __call__(self, environment: ServiceEnvironment, settings: Any, caller: ServiceUser) -> None:
         """Return if the service approves the login, and raise FactorRejected if it does not.
 
-        Raises WebFailed if the service is unreachable or its response is invalid.
+        Raises WebRequestFailed if the service is unreachable or its response is invalid.
         """
         ...
 
@@ -69,7 +69,7 @@ def get_nested(value: Any, *names: str) -> Any:
 
 
 def require_success(response: WebResponse) -> Any:
-    """Return the JSON body of a 2xx response. Raise WebFailed for any other response."""
+    """Return the JSON body of a 2xx response. Raise WebRequestFailed for any other response."""
     if not 200 <= response.status < 300:
-        raise WebFailed(f"the service responded with status {response.status}")
+        raise WebRequestFailed(f"the service responded with status {response.status}")
     return response.json()

@@ -14,7 +14,7 @@ from strongroom_client.common.aws_signature import AWSKeys, sign_request
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
@@ -24,7 +24,7 @@ _API_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-0
 
 REASON_CHARACTERS_MAX: Final = 512
 
-MISSING: Final = "NoSuchEntity"
+NO_SUCH_ENTITY: Final = "NoSuchEntity"
 """The IAM error code for an object that does not exist."""
 PAGES_MAX: Final = 100
 """Maximum pages of one IAM list. A user or group has at most a few dozen keys, policies or groups."""
@@ -104,6 +104,7 @@ def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
     return override or f"https://{host}", signing_region
 
 
+@renamed_members(ask="call")
 class AWS:
     """An AWS client that signs calls with the given credentials. `now` returns Unix seconds."""
 
@@ -119,8 +120,6 @@ class AWS:
         body = urlencode({"Action": action, "Version": _API_VERSIONS[service], **parameters}).encode()
         headers = sign_request(self.keys, service, region, url, body, self._now())
         return await send(url, headers, body, action, max_retries=self._max_retries)
-
-    ask = call  # the released name
 
     async def call_json(
         self,
@@ -145,7 +144,7 @@ class AWS:
         headers = sign_request(self.keys, service, region, url, body, self._now(), protocol_headers)
         try:
             response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
-        except web.WebFailed as error:
+        except web.WebRequestFailed as error:
             raise AWSUnavailable(f"AWS is unreachable: {error}") from error
         try:
             document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
@@ -233,7 +232,7 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
 async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
     try:
         response = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
-    except web.WebFailed as error:
+    except web.WebRequestFailed as error:
         raise AWSUnavailable(f"AWS is unreachable: {error}") from error
     root = _parse_xml(response.body)
     if response.status == 200 and root is not None:
@@ -263,6 +262,7 @@ def _parse_xml(body: bytes) -> ET.Element | None:
 keep_released_names(
     __name__,
     endpoint_url="build_endpoint_url",
+    MISSING="NO_SUCH_ENTITY",
     AWSAway="AWSUnavailable",
     AWSRefused="AWSErrorResponse",
     place_of="resolve_endpoint",

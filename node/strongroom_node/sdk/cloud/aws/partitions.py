@@ -16,6 +16,7 @@ class Partition(NamedTuple):
     """A partition's region prefix, its service domain, and its global IAM endpoint."""
 
     regions: str
+    """The prefix of the partition's region names, such as `cn-`."""
     domain: str
     iam_host: str
     iam_region: str

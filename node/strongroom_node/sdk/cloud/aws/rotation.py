@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from strongroom_client.common.aws_signature import AWSKeys
-from strongroom_node.sdk.cloud.aws.client import MISSING, AWSErrorResponse, describe_aws_error, list_members
+from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse, describe_aws_error, list_members
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
@@ -146,7 +146,7 @@ class AccessKeyRotation(RootRotation[KeyRotation]):
                 new_key, "iam", "DeleteAccessKey", UserName=change.user, AccessKeyId=key_id
             )
         except AWSErrorResponse as error:
-            if key is RootKey.OLD and error.code != MISSING:
+            if key is RootKey.OLD and error.code != NO_SUCH_ENTITY:
                 raise
 
     async def _list_access_keys(self, user: str) -> list[str]:
@@ -183,5 +183,5 @@ keep_released_names(
     KeyNotPropagated="root_rotation.KeyNotPropagated",
     NotYet="root_rotation.KeyNotPropagated",
     TASK="root_rotation.TASK",
-    TASK_SECONDS="root_rotation.TASK_SECONDS",
+    TASK_SECONDS="root_rotation.RESUME_DELAY_SECONDS",
 )

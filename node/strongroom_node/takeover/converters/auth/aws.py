@@ -26,7 +26,7 @@ from strongroom_node.takeover.context import MountConverter, SourceLogin, Source
 from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule, reject_workload_identity
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
-from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.structs import read_list_or_single
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -104,7 +104,7 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
     role = Role(
         auth_type=fields.text("auth_type") or EC2,
         role_id=fields.text("role_id") or random_uuid(),
-        bounds=_read_instance_bounds(fields),
+        constraints=_read_instance_bounds(fields),
         principals=_read_bound(fields, "bound_iam_principal_arn"),
         principal_ids=_read_bound(fields, "bound_iam_principal_id"),
         resolve_unique_ids=fields.boolean("resolve_aws_unique_ids"),
@@ -114,7 +114,7 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
         disallow_reauthentication=fields.boolean("disallow_reauthentication"),
         role_tag=fields.text("role_tag"),
         tag_key=fields.text("hmac_key").encode(),
-        token=read_token_params(fields, *LEGACY_LIMITS),
+        token=read_token_params(fields, *COMMON_LEGACY_FIELDS),
     )
     if role.auth_type not in {IAM, EC2} or fields.integer("version") > _ROLE_VERSION:
         raise Omitted("its auth_type or its storage version is not supported")

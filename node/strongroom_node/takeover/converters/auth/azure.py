@@ -11,7 +11,7 @@ from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
-from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.errors import omit_on_error
@@ -54,7 +54,7 @@ def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, *LEGACY_LIMITS, "num_uses")
+    token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses")
     return roles.update_role(Role(token=token), read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS))
 
 

@@ -14,7 +14,7 @@ from strongroom_node.takeover.context import MountConverter, SourceLogin, Source
 from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
 from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
-from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.converters.structs import read_list_or_single
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -60,7 +60,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
         bound_regions=read_list_or_single(fields, "bound_regions", "bound_region"),
         bound_instance_groups=read_list_or_single(fields, "bound_instance_groups", "bound_instance_group"),
         bound_labels=fields.text_map("bound_labels"),
-        token=read_token_params(fields, *LEGACY_LIMITS),
+        token=read_token_params(fields, *COMMON_LEGACY_FIELDS),
     )
     if role.type not in {IAM, GCE} or len(role.bound_instance_groups) > roles.GROUPS_MAX:
         raise Omitted(f"its type is not supported, or it has more than {roles.GROUPS_MAX} instance groups")

@@ -8,7 +8,7 @@ from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
-from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -52,7 +52,7 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, *LEGACY_LIMITS, "bound_cidrs", "num_uses")
+    token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "bound_cidrs", "num_uses")
     role_type = fields.text("role_type") or "jwt"
     request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS, role_type=role_type)
     with omit_on_error("it has no bound constraint, or its bound_claims, claim_mappings or poll_interval are invalid"):

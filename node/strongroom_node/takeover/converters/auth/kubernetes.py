@@ -6,7 +6,7 @@ from strongroom_node.auth.kubernetes import config, roles
 from strongroom_node.auth.kubernetes.engine import CONFIG, ROLES, Config, Role
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
-from strongroom_node.takeover.converters.auth.token_fields import LEGACY_LIMITS, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -35,7 +35,7 @@ def _read_config(_item: Item, fields: JSONFields) -> Config:
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, *LEGACY_LIMITS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
+    token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
     request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
     with omit_on_error("its bound names or its namespace selector are invalid"):
         return roles.update_role(Role(token=token), request)

@@ -18,7 +18,7 @@ GO_NAMES: Final = {
 }
 """The legacy fields of a record whose Go structure has no JSON names."""
 
-LEGACY_LIMITS: Final = ("max_ttl", "period", "policies", "ttl")
+COMMON_LEGACY_FIELDS: Final = ("max_ttl", "period", "policies", "ttl")
 """The legacy fields that the roles of most auth methods have."""
 
 _READERS: Final = {

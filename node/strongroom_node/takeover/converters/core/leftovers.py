@@ -49,7 +49,7 @@ def discard_node_state(namespace: SourceNamespace) -> None:
         records = [namespace.get(key) for key in _NON_BARRIER_KEYS]
         records += [record for prefix in _NON_BARRIER_PREFIXES for record in namespace.scan(prefix)]
         for record in filter(None, records):
-            namespace.store.settle(record.number, Outcome.OBSOLETE)
+            namespace.store.set_outcome(record.number, Outcome.OBSOLETE)
     if any(namespace.store.has_records(f"{namespace.prefix}sys/counters/activity/{log}/") for log in ("log", "local")):
         namespace.report_change("sys/internal/counters/activity", "client counts are not carried over")
     namespace.discard(*_NODE_STATE_KEYS)

@@ -63,7 +63,7 @@ def _iter_entries(namespace: SourceNamespace, key: str) -> Iterator[tuple[Record
             entries = [JSONFields(entry) for entry in document.raw("entries") or ()] if record is table else [document]
         except Omitted as error:
             raise TakeoverFailed(f"the mount table {escape_path(record.key)} is corrupt: {error}") from error
-        namespace.store.settle(record.number, Outcome.CARRIED)
+        namespace.store.set_outcome(record.number, Outcome.CARRIED)
         yield from ((record, entry) for entry in entries)
 
 
@@ -84,7 +84,7 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
         _report_unsupported_grants(item, item.track(fields))
         _require_supported(mount, fields)
         with omit_on_error("its path conflicts with another mount or a namespace"):
-            namespace.components.mounts.put_in(item.tx, entry)
+            namespace.components.mounts.put_in_transaction(item.tx, entry)
     if item.outcome is Outcome.OMITTED:
         _omit_mount(mount, namespace.report.omitted[escape_path(mount.path)])
     if item.outcome is not Outcome.OBSOLETE:
@@ -204,7 +204,7 @@ def convert_mounts(namespace: SourceNamespace) -> None:
     for mount in namespace.mounts.values():
         if mount.omission:
             continue
-        mark = namespace.report.mark()
+        savepoint = namespace.report.create_savepoint()
         try:
             mount.converter.convert(mount)
         except Exception as error:
@@ -212,7 +212,7 @@ def convert_mounts(namespace: SourceNamespace) -> None:
                 raise
             if mount.entry.path in _BUILTIN_MOUNTS:
                 raise TakeoverFailed(f"{mount.path} cannot be converted: {describe_item_error(error)}") from error
-            namespace.report.roll_back(mark)
+            namespace.report.roll_back(savepoint)
             namespace.report.items["mounts"] -= 1
             namespace.conversion.run(erase_mount_data(mount.view))
             namespace.conversion.run(namespace.components.mounts.remove(mount.entry))
@@ -222,5 +222,5 @@ def convert_mounts(namespace: SourceNamespace) -> None:
 def _omit_mount(mount: SourceMount, reason: str) -> None:
     mount.omission = reason
     mount.report.add_omission(mount.path, reason)
-    for record in mount.scan(include_settled=True):
-        mount.store.settle(record.number, Outcome.OMITTED)
+    for record in mount.scan(include_processed=True):
+        mount.store.set_outcome(record.number, Outcome.OMITTED)

@@ -69,6 +69,6 @@ def _omit_subtree(store: SourceStore, uuid: str) -> None:
     pending = [uuid]
     while pending:
         for record in store.scan(f"namespaces/{pending.pop()}/"):
-            store.settle(record.number, Outcome.OMITTED)
+            store.set_outcome(record.number, Outcome.OMITTED)
             if record.name.startswith(_TABLE_PREFIX):
                 pending.append(record.name.removeprefix(_TABLE_PREFIX))

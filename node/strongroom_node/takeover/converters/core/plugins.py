@@ -56,7 +56,7 @@ def _get_catalog(conversion: Conversion) -> ExternalCatalog:
     return conversion.target.namespaces.root.components.plugins.external
 
 
-def _read_identity(fields: JSONFields) -> tuple[str, str, str]:
+def _read_kind_name_version(fields: JSONFields) -> tuple[str, str, str]:
     """Return the kind, name and version of a catalog entry or a pin."""
     kind = fields.choice("type", ("", *KINDS))
     if not (kind and is_valid_name(fields.text("name"))):
@@ -66,7 +66,7 @@ def _read_identity(fields: JSONFields) -> tuple[str, str, str]:
 
 
 def _convert_executable(conversion: Conversion, item: Item, fields: JSONFields) -> None:
-    kind, name, version = _read_identity(fields)
+    kind, name, version = _read_kind_name_version(fields)
     fields.ignore("tier")  # who publishes the plugin
     if fields.text("oci_image"):
         raise Omitted("plugins do not run in containers")
@@ -76,7 +76,7 @@ def _convert_executable(conversion: Conversion, item: Item, fields: JSONFields) 
     sha256 = fields.data("sha256").hex()
     executable = Executable(command=command, sha256=sha256, args=fields.texts("args"), env=fields.texts("env"))
     with omit_on_error("its name is reserved, or it has too many versions"):
-        _get_catalog(conversion).update_in(item.tx, kind, name, partial(_add_version, version, executable))
+        _get_catalog(conversion).update_in_transaction(item.tx, kind, name, partial(_add_version, version, executable))
     if _hash_file(conversion, command) != sha256:
         requirement = f"the regular file {command} with the SHA-256 {sha256}"
         item.report_change(f"it cannot run until plugin_directory has {requirement}")
@@ -87,14 +87,14 @@ def _add_version(version: str, executable: Executable, registration: Registratio
 
 
 def _convert_pin(conversion: Conversion, item: Item, fields: JSONFields) -> None:
-    kind, name, version = _read_identity(fields)
+    kind, name, version = _read_kind_name_version(fields)
 
     def pin(registration: Registration) -> Registration:
         if version not in registration.versions:
             raise Omitted("its version is not in the catalog")
         return replace(registration, pinned_version=version)
 
-    _get_catalog(conversion).update_in(item.tx, kind, name, pin)
+    _get_catalog(conversion).update_in_transaction(item.tx, kind, name, pin)
 
 
 def _hash_file(conversion: Conversion, name: str) -> str:

@@ -13,14 +13,14 @@ def convert_policies(namespace: SourceNamespace) -> None:
     policies = namespace.components.policies
     namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE))
     with namespace.item("sys/policies/acl/default") as item:
-        policies.put_in(item.tx, "default", DEFAULT_TEXT)
+        policies.put_in_transaction(item.tx, "default", DEFAULT_TEXT)
     for record in namespace.scan("sys/policy/"):
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
-            policies.put_in(item.tx, record.name, _read_text(item, record.name, item.read_json(record)))
+            policies.put_in_transaction(item.tx, record.name, _read_text(item, record.name, item.read_json(record)))
         if not item.is_carried:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
-                policies.put_in(item.tx, record.name, DENY_ALL_TEXT)
+                policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
@@ -37,7 +37,7 @@ def _read_text(item: Item, name: str, fields: JSONFields) -> str:
     text = fields.text("Raw")
     with omit_on_error("its text cannot be parsed"):
         rules = parse_policy(name, text).rules
-    if any(rule.unenforced for rule in rules):
+    if any(rule.unenforced_reason for rule in rules):
         item.report_change("a rule has an invalid control_group or mfa_methods, so it denies all access")
     if any(rule.control_group for rule in rules):
         item.report_change("control_group is enforced even if another policy grants the path; an approval is used once")
@@ -54,6 +54,6 @@ def convert_password_policies(namespace: SourceNamespace) -> None:
         with namespace.item(f"sys/policies/password/{record.name}", "password_policies") as item:
             fields = item.read_json(record)
             with omit_on_error("its text cannot be parsed, or exceeds a limit"):
-                namespace.components.policies.put_password_policy_in(
+                namespace.components.policies.put_password_policy_in_transaction(
                     item.tx, record.name, fields.text("policy"), fields.text("entropy_source")
                 )

@@ -20,9 +20,9 @@ def convert_settings(namespace: SourceNamespace) -> None:
     for key, path, name, read in _SETTINGS:
         if record := namespace.get(key):
             with namespace.item(path) as item:
-                namespace.components.settings.put_in(item.tx, name, read(item.read_json(record)))
+                namespace.components.settings.put_in_transaction(item.tx, name, read(item.read_json(record)))
     if record := namespace.get("sys/uiconfig_plaintext"):  # a copy outside the keyring, for a sealed server
-        namespace.store.settle(record.number, Outcome.OBSOLETE)
+        namespace.store.set_outcome(record.number, Outcome.OBSOLETE)
     if namespace.get("sys/counters/activity/config"):
         namespace.report_change("sys/internal/counters/config", "client counting and its settings are not supported")
     _convert_rotation(namespace)

@@ -126,7 +126,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     record = mount.get("otp/" + hashlib.sha256(mount.require("salt").peek() + password.encode()).hexdigest())
     if record is not None and lease.expire_time > mount.conversion.now:
         put_otp(item.tx.at(mount.view), path, read_struct(item.track(JSONFields.decode(record.peek())), OTPRecord))
-        item.defer(lambda _tx: mount.store.settle(record.number, Outcome.CARRIED))
+        item.defer(lambda _tx: mount.store.set_outcome(record.number, Outcome.CARRIED))
     return ConvertedLease(SECRET.name, {"record": path})
 
 

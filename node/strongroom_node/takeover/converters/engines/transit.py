@@ -34,7 +34,7 @@ def convert(mount: SourceMount) -> None:
     if mount.get(f"policy/{_WRAPPING_KEY_NAME}"):
         with mount.item("wrapping_key") as item:
             key, version_records = _read_key(mount, item, _WRAPPING_KEY_NAME)
-            if key.kind != WRAPPING_KEY_TYPE:
+            if key.key_type != WRAPPING_KEY_TYPE:
                 raise Omitted(f"it is not of type {WRAPPING_KEY_TYPE.name}")
             item.tx.put(WRAPPING_KEY, versions.encode(version_records[-1]))
     for record in mount.scan("policy/"):
@@ -63,7 +63,7 @@ def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
     for start in range(0, len(version_records), _VERSIONS_PER_TRANSACTION):
         batch = version_records[start : start + _VERSIONS_PER_TRANSACTION]
         item.defer(partial(_put_versions, key, key.first_version + start, batch))
-    item.report_write_time(key.created[-1] / MICROSECONDS)
+    item.report_write_time(key.creation_times[-1] / MICROSECONDS)
     if rotation := key.compute_next_rotation():
         item.report_rotation(rotation / MICROSECONDS)
     if key.convergent:

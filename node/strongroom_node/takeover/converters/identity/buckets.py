@@ -46,7 +46,7 @@ def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufField
     if any(bucket.iter_unread()):
         raise FormatInvalid("the bucket has an unknown layout")
     if not record.outcome:
-        mount.store.settle(record.number, Outcome.CARRIED)
+        mount.store.set_outcome(record.number, Outcome.CARRIED)
     return messages
 
 

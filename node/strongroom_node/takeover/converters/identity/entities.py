@@ -65,7 +65,7 @@ def _read_entity(namespace: SourceNamespace, fields: ProtobufFields, local_alias
         disabled=fields.boolean(11),
         created=fields.microseconds(5),
         updated=fields.microseconds(6),
-        merged=tuple(map(buckets.require_id, fields.texts(7))),
+        merged_ids=tuple(map(buckets.require_id, fields.texts(7))),
         aliases=tuple({alias.id: alias for alias in aliases}.values()),
         **buckets.read_policies(fields.texts(8)),
     )
@@ -73,7 +73,7 @@ def _read_entity(namespace: SourceNamespace, fields: ProtobufFields, local_alias
 
 def _put_entity(tx: Transaction, entity: Entity) -> None:
     entities.put(tx, None, entity)
-    for merged_id in entity.merged:
+    for merged_id in entity.merged_ids:
         tx.put(keys.ENTITY_MERGED + merged_id, entity.id.encode())
 
 

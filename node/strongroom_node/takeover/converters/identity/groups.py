@@ -43,7 +43,7 @@ def convert_memberships(namespace: SourceNamespace) -> None:
 def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufFields]]:
     """Yield the groups, except those that name another namespace: OpenBao deletes them when it unseals."""
     mount = namespace.mounts["identity/"]
-    for record in mount.scan("packer/group/buckets/", include_settled=True):
+    for record in mount.scan("packer/group/buckets/", include_processed=True):
         with buckets.require_readable(record):
             messages = buckets.unpack_bucket(mount, record).values()
             own_groups = [fields for fields in messages if buckets.find_owner(namespace, fields.text(13)) is namespace]
@@ -100,7 +100,7 @@ def _deny_members(namespace: SourceNamespace, group_id: str, reason: str) -> Non
     components = namespace.components
     with components.identity.view.transaction() as tx:
         if group := groups.get(tx, group_id):
-            components.policies.put_in(tx, DENY_ALL_POLICY, DENY_ALL_TEXT)
+            components.policies.put_in_transaction(tx, DENY_ALL_POLICY, DENY_ALL_TEXT)
             groups.put(tx, group, replace(group, **buckets.read_policies((*(group.policies or ()), DENY_ALL_POLICY))))
     path = f"identity/group/id/{group_id}"
     namespace.omit(path, reason)

@@ -34,7 +34,7 @@ def convert_mfa(namespace: SourceNamespace) -> None:
                 raise Obsolete
             method = _read_method(fields)
             item.tx.at(owner.components.identity.mfa.view).put(records.METHOD + method.id, records.encode(method))
-    for record in namespace.scan("sys/login-mfa/enforcement/", include_settled=True):
+    for record in namespace.scan("sys/login-mfa/enforcement/", include_processed=True):
         with buckets.require_readable(record):
             _convert_enforcement(namespace, record)
 
@@ -203,7 +203,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
 
 def discard_unused_seeds(namespace: SourceNamespace) -> None:
     """Omit the seeds of omitted methods. Those of deleted methods and entities, and destroyed ones, are obsolete."""
-    for record in namespace.scan(_METHODS_PREFIX, include_settled=True):
+    for record in namespace.scan(_METHODS_PREFIX, include_processed=True):
         if record.outcome == Outcome.OMITTED:
             namespace.omit(_build_method_path(record.name), "the method is omitted", f"{_SEEDS_PREFIX}{record.name}/")
     namespace.discard(_SEEDS_PREFIX)

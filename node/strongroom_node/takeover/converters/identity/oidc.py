@@ -98,7 +98,9 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
                 SigningKey(public=jws.import_key(decode_json(item.read(record))).public, expires_at=expiry)
             )
     rotated_at = (int(fields.time("next_rotation")) or now) - settings["rotation_period"]
-    return NamedKey(signing=signing_key, next_key=next_key, retired=tuple(retired_keys), rotated=rotated_at, **settings)
+    return NamedKey(
+        signing_key=signing_key, next_key=next_key, retired=tuple(retired_keys), rotated_at=rotated_at, **settings
+    )
 
 
 def _read_key_pair(jwk: dict[str, str] | None, algorithm: str) -> SigningKey:

@@ -9,7 +9,7 @@ from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.takeover.context import SourceLease, SourceMount, SourceNamespace
 from strongroom_node.takeover.converters.tokens.entries import LEASE_PREFIX
-from strongroom_node.takeover.converters.tokens.losses import LEASES, LossCounter, build_loss_path
+from strongroom_node.takeover.converters.tokens.omissions import LEASES, OmissionCounter, build_omission_path
 from strongroom_node.takeover.converters.tokens.owners import OwnerIndex
 from strongroom_node.takeover.errors import Obsolete, Omitted
 from strongroom_node.takeover.fields import JSONFields
@@ -18,13 +18,13 @@ from strongroom_node.takeover.records import Outcome
 from strongroom_node.tokens import vault_tokens
 
 
-def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, losses: LossCounter) -> None:
+def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, omissions: OmissionCounter) -> None:
     """Convert the leases that were not already converted with their tokens."""
     index = LeaseIndex(namespace.components.scope)
     now = namespace.conversion.now
     for record in namespace.scan(LEASE_PREFIX):
         mount = namespace.find_mount(record.name)
-        with namespace.item(build_loss_path(mount), "leases") as item:
+        with namespace.item(build_omission_path(mount), "leases") as item:
             fields = item.read_json(record)
             if not fields.has("secret"):
                 raise Obsolete  # the lease of a token that no longer exists
@@ -37,7 +37,7 @@ def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, losses: LossC
             index.put(item.tx, lease, None)
         if mount is not None and item.is_carried and 0 < lease.expire_time <= now:
             mount.report_expired_lease()
-        losses.count(item, LEASES)
+        omissions.count(item, LEASES)
 
 
 def _read_lease(mount: SourceMount, item: Item, fields: JSONFields, lease_id: str) -> Lease:

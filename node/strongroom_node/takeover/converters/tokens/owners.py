@@ -9,7 +9,7 @@ from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.records import Outcome, Record
 
 
-class Owner(NamedTuple):
+class OwnerToken(NamedTuple):
     """A token of the source. A carried one has its salted ID in `key`, and any other its `record`, if that is known."""
 
     outcome: Outcome
@@ -32,7 +32,7 @@ class OwnerIndex:
         else:
             self._has_unreadable_token = True
 
-    def find(self, token: str, namespace: SourceNamespace) -> Owner | None:
+    def find(self, token: str, namespace: SourceNamespace) -> OwnerToken | None:
         """Return the token that owns a lease, cubbyhole or token in a namespace, or None if the source lacks it.
 
         Raises Omitted if the token's home is neither that namespace nor an ancestor.
@@ -44,9 +44,9 @@ class OwnerIndex:
         tokens = home.components.tokens
         key = tokens.compute_key(token)
         if tokens.view.index_of("id/" + key):
-            return Owner(Outcome.CARRIED, key)
+            return OwnerToken(Outcome.CARRIED, key)
         record_key = self._record_keys.get(token)
         record = None if record_key is None else namespace.store.get(record_key.decode(errors="surrogateescape"))
         if record is not None:
-            return Owner(record.outcome, record=record)
-        return Owner(Outcome.OMITTED) if self._has_unreadable_token else None
+            return OwnerToken(record.outcome, record=record)
+        return OwnerToken(Outcome.OMITTED) if self._has_unreadable_token else None

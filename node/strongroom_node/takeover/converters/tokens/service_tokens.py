@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.tokens import entries
 from strongroom_node.takeover.converters.tokens.cubbyholes import CubbyholeConverter
-from strongroom_node.takeover.converters.tokens.losses import TOKENS, LossCounter, build_loss_path
-from strongroom_node.takeover.converters.tokens.owners import Owner, OwnerIndex
+from strongroom_node.takeover.converters.tokens.omissions import TOKENS, OmissionCounter, build_omission_path
+from strongroom_node.takeover.converters.tokens.owners import OwnerIndex, OwnerToken
 from strongroom_node.takeover.errors import Obsolete, Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -21,12 +21,12 @@ class TokenConverter:
     """Converts the tokens of one namespace. Those of its ancestors must be converted already."""
 
     def __init__(
-        self, namespace: SourceNamespace, owners: OwnerIndex, cubbyholes: CubbyholeConverter, losses: LossCounter
+        self, namespace: SourceNamespace, owners: OwnerIndex, cubbyholes: CubbyholeConverter, omissions: OmissionCounter
     ) -> None:
         self._namespace = namespace
         self._owners = owners
         self._cubbyholes = cubbyholes
-        self._losses = losses
+        self._omissions = omissions
 
     def convert_all(self) -> None:
         """Convert the tokens in key order, and then those whose parent came later."""
@@ -41,11 +41,11 @@ class TokenConverter:
             for pending in reversed(self._list_pending_ancestors(record)):
                 self._convert(pending)
 
-    def _find_parent(self, token: str) -> Owner | None:
+    def _find_parent(self, token: str) -> OwnerToken | None:
         try:
             return self._owners.find(token, self._namespace) if token else None
         except Omitted:
-            return Owner(Outcome.OMITTED)
+            return OwnerToken(Outcome.OMITTED)
 
     def _list_pending_ancestors(self, record: Record) -> list[Record]:
         """Return a token, its parent and so on, as far as they are pending. A cycle ends the list."""
@@ -60,20 +60,20 @@ class TokenConverter:
     def _convert(self, record: Record) -> None:
         token = ""
         name = record.key.rpartition("/")[2]
-        with self._namespace.item(build_loss_path(self._namespace.mounts["auth/token/"]), "tokens") as item:
+        with self._namespace.item(build_omission_path(self._namespace.mounts["auth/token/"]), "tokens") as item:
             fields = item.read_json(record)
             token = fields.text("id", "ID")
             self._cubbyholes.add_owner(token, fields.text("cubbyhole_id"), name)
             self._put_token(item, fields, token, name)
         if not item.is_carried:
             self._owners.add_uncarried(token, record)
-            self._losses.count(item, TOKENS)
+            self._omissions.count(item, TOKENS)
 
     def _put_token(self, item: Item, fields: JSONFields, token: str, name: str) -> None:
         namespace = self._namespace
         entry, auth = entries.read_live_token(namespace, item, fields, name)
         mount = entries.find_issuer(namespace, entry)
-        item.path = build_loss_path(mount)
+        item.path = build_omission_path(mount)
         # Old versions of Vault left the parent in the record of an orphan, so a missing parent revokes nothing.
         parent = self._find_parent(fields.text("parent", "Parent"))
         if parent is not None and parent.outcome is Outcome.OBSOLETE:
@@ -87,7 +87,7 @@ class TokenConverter:
         tokens = namespace.components.tokens
         if not token or not token.endswith(namespace.namespace.suffix) or tokens.is_stored(item.tx, entry.key):
             raise Omitted("its ID is not valid, or not unique")
-        tokens.import_in(item.tx, entry if parent is None else replace(entry, parent=parent.key))
+        tokens.import_in_transaction(item.tx, entry if parent is None else replace(entry, parent=parent.key))
 
 
 def _peek_ids(record: Record) -> tuple[str, str]:

@@ -6,7 +6,7 @@ from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.tokens.cubbyholes import CubbyholeConverter
 from strongroom_node.takeover.converters.tokens.keys import convert_keys
 from strongroom_node.takeover.converters.tokens.leases import convert_leases
-from strongroom_node.takeover.converters.tokens.losses import LossCounter
+from strongroom_node.takeover.converters.tokens.omissions import OmissionCounter
 from strongroom_node.takeover.converters.tokens.owners import OwnerIndex
 from strongroom_node.takeover.converters.tokens.roles import convert_roles
 from strongroom_node.takeover.converters.tokens.service_tokens import TokenConverter
@@ -22,10 +22,10 @@ def convert_tokens(root: SourceNamespace) -> None:
     owners = OwnerIndex(root.conversion)
     cubbyholes = CubbyholeConverter(root.conversion, owners)
     for namespace in root.conversion.namespaces.values():
-        losses = LossCounter(namespace)
+        omissions = OmissionCounter(namespace)
         convert_roles(namespace)
-        TokenConverter(namespace, owners, cubbyholes, losses).convert_all()
-        convert_leases(namespace, owners, losses)
+        TokenConverter(namespace, owners, cubbyholes, omissions).convert_all()
+        convert_leases(namespace, owners, omissions)
         cubbyholes.convert(namespace)
         namespace.discard(*_INDEXES)
-        losses.report()
+        omissions.report()

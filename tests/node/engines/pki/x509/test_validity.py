@@ -36,8 +36,8 @@ def format_offset(seconds):
         ({"not_before_duration": 300}, {"not_before": format_offset(-500)}, {}, -300, 3600),
         ({"allow_backdating": True}, {"not_before": format_offset(-500)}, {}, -500, 3600),
         ({"not_before": format_offset(-5)}, {"not_before": format_offset(-500)}, {}, -5, 3600),
-        ({}, {}, {"issuer_not_after": NOW + 60, "behavior": "truncate"}, -30, 60),
-        ({}, {}, {"issuer_not_after": NOW + 60, "behavior": "permit"}, -30, 3600),
+        ({}, {}, {"issuer_not_after": NOW + 60, "leaf_not_after_behavior": "truncate"}, -30, 60),
+        ({}, {}, {"issuer_not_after": NOW + 60, "leaf_not_after_behavior": "permit"}, -30, 3600),
     ],
 )
 def test_validity_follows_the_role_request_and_limits(role, fields, limits, not_before, not_after):
@@ -60,7 +60,7 @@ def test_validity_follows_the_role_request_and_limits(role, fields, limits, not_
         ({"not_before_bound": "forbid"}, {"not_before": format_offset(1)}, {}, "not_before_bound"),
         ({"not_before_bound": "duration"}, {"not_before": format_offset(-31)}, {}, "not_before_bound"),
         ({}, {}, {"issuer_not_after": NOW + 60}, "leaf_not_after_behavior"),
-        ({}, {}, {"issuer_not_after": NOW, "behavior": "permit"}, "leaf_not_after_behavior"),
+        ({}, {}, {"issuer_not_after": NOW, "leaf_not_after_behavior": "permit"}, "leaf_not_after_behavior"),
     ],
 )
 def test_invalid_validity_request_is_rejected_by_its_rule(role, fields, limits, rule):
@@ -78,7 +78,7 @@ def test_capped_ttl_gives_a_warning():
     ("role", "limits"),
     [
         ({}, {"issuer_not_after": NOW + 100}),
-        ({}, {"issuer_not_after": NOW + 100, "behavior": "always_enforce_err"}),
+        ({}, {"issuer_not_after": NOW + 100, "leaf_not_after_behavior": "always_enforce_err"}),
         ({"not_after_bound": format_offset(100)}, {}),
         ({"not_after_bound": "ttl-limited", "ttl": 500, "max_ttl": 100}, {}),
     ],

@@ -5,7 +5,7 @@ from support.fakes.mfa_services import FakeDuo
 from strongroom_node.identity.mfa.records import DuoSettings
 from strongroom_node.identity.mfa.services.duo import confirm
 from strongroom_node.identity.mfa.services.service import FactorRejected
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 SETTINGS = DuoSettings(secret_key=FakeDuo.skey, integration_key=FakeDuo.ikey, api_hostname=FakeDuo.host)
 
@@ -44,5 +44,5 @@ async def test_only_the_correct_passcode_is_accepted(environment, caller, duo):
 
 async def test_wrong_secret_key_is_reported_as_a_service_failure(environment, caller, duo):
     wrong = msgspec.structs.replace(SETTINGS, secret_key="another")
-    with pytest.raises(WebFailed, match="status 401"):
+    with pytest.raises(WebRequestFailed, match="status 401"):
         await confirm(environment(duo), wrong, caller("ann"))

@@ -5,7 +5,7 @@ from support.fakes.mfa_services import FakeOkta
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.okta import confirm
 from strongroom_node.identity.mfa.services.service import CONFIRM_TIMEOUT_SECONDS, FactorRejected
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 SETTINGS = OktaSettings(org_name="acme", api_token=FakeOkta.token, base_url="okta.example")
 
@@ -61,7 +61,7 @@ async def test_primary_email_must_match_exactly_one_user(environment, caller, ok
 
 
 async def test_wrong_api_token_fails_the_check(environment, caller, okta):
-    with pytest.raises(WebFailed, match="status 401"):
+    with pytest.raises(WebRequestFailed, match="status 401"):
         await confirm(environment(okta), msgspec.structs.replace(SETTINGS, api_token="x"), caller("ann@x.example"))
 
 
@@ -69,5 +69,5 @@ async def test_call_is_repeated_once_after_a_lost_connection(environment, caller
     okta.disconnects = 1
     await confirm(environment(okta), SETTINGS, caller("ann@x.example"))
     okta.disconnects = 2
-    with pytest.raises(WebFailed):
+    with pytest.raises(WebRequestFailed):
         await confirm(environment(okta), SETTINGS, caller("ann@x.example"))

@@ -5,7 +5,7 @@ from support.fakes.mfa_services import FakePingID, build_response
 from strongroom_node.identity.mfa.records import PingIDSettings
 from strongroom_node.identity.mfa.services.pingid import confirm, sign_payload
 from strongroom_node.identity.mfa.services.service import FactorRejected
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 SETTINGS = PingIDSettings(
     key=FakePingID.key, token=FakePingID.token, org_alias=FakePingID.org, idp_url=FakePingID.idp_url
@@ -32,7 +32,7 @@ async def test_forged_or_reflected_response_is_rejected(environment, caller, pin
     unsigned = pingid.encode_part({"alg": "none"}) + b"." + payload + b"."
     for body in (pingid.sign(APPROVAL), unsigned, head + b"." + payload + b".", b"{}", b""):
         monkeypatch.setattr(pingid, "respond", lambda *_, body=body: build_response(200, body))
-        with pytest.raises(WebFailed, match="failed to verify the signature"):
+        with pytest.raises(WebRequestFailed, match="failed to verify the signature"):
             await confirm(environment(pingid), SETTINGS, caller("ann"))
     monkeypatch.setattr(pingid, "respond", lambda method, url, headers, body: build_response(200, body))
     with pytest.raises(FactorRejected):
@@ -40,5 +40,5 @@ async def test_forged_or_reflected_response_is_rejected(environment, caller, pin
 
 
 async def test_wrong_key_fails_the_check(environment, caller, pingid):
-    with pytest.raises(WebFailed):
+    with pytest.raises(WebRequestFailed):
         await confirm(environment(pingid), msgspec.structs.replace(SETTINGS, key=b"x" * 32), caller("ann"))

@@ -36,7 +36,7 @@ def put_identity(namespace, entities=(), groups=()):
 
 async def log_in(components, name, groups=(), accessor="auth_x"):
     mount = Mount(uuid="u", path="auth/x/", type="ldap", accessor=accessor)
-    return await components.identity.ensure_entity(mount, name, None, groups, is_typed=True)
+    return await components.identity.ensure_entity(mount, name, None, groups, is_user_input=True)
 
 
 async def may_read_mounts(node, entity_id):
@@ -197,7 +197,7 @@ async def test_oidc_records_keep_their_restrictions(tmp_path):
         assert await read("assignment/star") == {"entity_ids": (), "group_ids": ("a",)}
         assert not (await read("provider/default"))["allowed_client_ids"]
         stored = KEYS.get(node.core.components.identity.oidc, "old")
-        assert (stored.signing.public["kid"], stored.next_key.public["alg"], stored.retired) == ("old", "ES256", ())
+        assert (stored.signing_key.public["kid"], stored.next_key.public["alg"], stored.retired) == ("old", "ES256", ())
     assert list(list_reasons(node.report)) == ["identity/oidc/client/machine", "identity/oidc/provider/default"]
 
 

@@ -85,7 +85,8 @@ def _convert_connection(
     now = mount.conversion.now
     config = _read_connection(fields, now) if version is None else _read_external_connection(fields, version, now)
     password = fields.object("connection_details").raw("password")
-    pending_password = wal.take(item, name, lambda data: data.raw("OldPassword") == password).text("NewPassword")
+    wal_data = wal.claim_latest(item, name, lambda data: data.raw("OldPassword") == password)
+    pending_password = wal_data.text("NewPassword")
     config = replace(config, root=replace(config.root, next=pending_password))
     CONFIGS.put(item.tx, name, None, config)
     schedule_rotation(mount, item, root.ROTATE.name, name, compute_due_time(item, config, now), name)

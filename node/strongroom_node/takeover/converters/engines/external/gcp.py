@@ -98,7 +98,7 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
     key_ids = () if account.token_key is None else (account.token_key.private_key_id,)
     ledger = replace(
         ledger,
-        users=(*ledger.users, records.prefix + name),
+        record_keys=(*ledger.record_keys, records.prefix + name),
         creation_tag=IMPORTED_TAG if is_roleset else ledger.creation_tag,
         grants=merge_bindings([*ledger.grants.items(), *grants.items()]),
         key_ids=(*ledger.key_ids, *key_ids),

@@ -147,7 +147,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     role = StaticRole(
         username=passwords.given.username,
         dn=dn,
-        entry=normalize_dn(dn) if dn else _guess_account_dn(mount, passwords.given.username),
+        normalized_dn=normalize_dn(dn) if dn else _guess_account_dn(mount, passwords.given.username),
         rotation_period=times.period,
         rotation_schedule=times.schedule,
         rotation_window=times.window,
@@ -186,11 +186,11 @@ def _read_library_account(mount: SourceMount, item: Item, set_name: str, usernam
     if not isinstance(password, str):
         raise FormatInvalid("a password is not a string")
     check_out = CheckOut(
-        id=random_uuid(), token=status.text("borrower_client_token"), entity_id=status.text("borrower_entity_id")
+        id=random_uuid(), token_hash=status.text("borrower_client_token"), entity_id=status.text("borrower_entity_id")
     )
     return LibraryAccount(
         set_name=set_name,
-        entry=_guess_account_dn(mount, username),
+        normalized_dn=_guess_account_dn(mount, username),
         passwords=Passwords(given=Account(username=username, password=password), changed_at=mount.conversion.now),
         check_out=None if status.boolean("is_available") else check_out,
     )
@@ -229,8 +229,8 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
     if lease.data.get("password") not in {None, account.passwords.given.password}:
         return internal
     salted_token = hashlib.sha1((mount.entry.uuid + lease.token).encode(), usedforsecurity=False).hexdigest()
-    if salted_token == account.check_out.token:  # the form in which Vault shows a token to an engine
-        check_out = replace(account.check_out, token=_hash_token(mount, lease.token))
+    if salted_token == account.check_out.token_hash:  # the form in which Vault shows a token to an engine
+        check_out = replace(account.check_out, token_hash=_hash_token(mount, lease.token))
         ACCOUNTS.put(item.tx.at(mount.view), hash_name(username), account, replace(account, check_out=check_out))
     return internal | {"check_out": account.check_out.id}
 

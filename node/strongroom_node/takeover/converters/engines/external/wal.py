@@ -53,7 +53,7 @@ class PendingPasswords:
             if entry.kind == kind:
                 self._entries[str(entry.data.raw(owner))].append(entry)
 
-    def take(self, item: Item, name: str, is_current: Callable[[JSONFields], bool]) -> JSONFields:
+    def claim_latest(self, item: Item, name: str, is_current: Callable[[JSONFields], bool]) -> JSONFields:
         """Claim the newest current entry of an owner, and return its data; an empty object if there is none."""
         entries = [entry for entry in self._entries.get(name, ()) if is_current(entry.data)]
         if not entries:
@@ -77,7 +77,7 @@ def read_static_passwords(item: Item, name: str, account: JSONFields, wal: Pendi
     def is_current(data: JSONFields) -> bool:
         return data.text("username") == username and data.time("last_vault_rotation") >= rotated_at
 
-    wal_data = wal.take(item, name, is_current)
+    wal_data = wal.claim_latest(item, name, is_current)
     pending_password = wal_data.text("new_password") or wal_data.data("new_private_key").decode()
     return Passwords(
         given=Account(username=username, password=password),

@@ -107,7 +107,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
         contact=fields.texts("contact"),
         binding=(JSONFields(binding).text("key-id") or _UNKNOWN_BINDING_ID) if binding else "",
         last_not_after=int(fields.time("account-max-cert-expiry")),
-        revoked=int(fields.time("account-revoked-date")),
+        revoked_at=int(fields.time("account-revoked-date")),
     )
     ACCOUNTS.put(item.tx, account_id, None, account)
     item.tx.put(build_thumbprint_index_key(account.thumbprint, account.directory), account_id.encode())

@@ -72,7 +72,7 @@ def convert_certificates(mount: SourceMount) -> None:
     if has_orphans:
         reason = "the issuer of some revoked certificates is missing; import it to list them on its own CRL"
         mount.report_change("certs/revoked", reason)
-    for record in mount.scan("config/issuer/", include_settled=True):
+    for record in mount.scan("config/issuer/", include_processed=True):
         with mount.item(f"issuer/{record.name}", is_essential=True) as item:
             _list_revoked_issuer(item.tx, JSONFields.decode(record.peek()), issuers)
 

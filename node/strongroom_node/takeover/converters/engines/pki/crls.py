@@ -106,12 +106,12 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
                 number=delta_crl.number,
                 this_update=delta_crl.this_update,
                 next_update=delta_crl.next_update,
-                list=delta_crl.der,
+                der=delta_crl.der,
             )
             with mount.view.transaction() as tx:
                 tx.put(f"{CRLS}{ca_id}/delta", records.encode(delta_record))
         for crl in old_crls:
-            mount.store.settle(crl.record.number, Outcome.CARRIED)
+            mount.store.set_outcome(crl.record.number, Outcome.CARRIED)
         return
     import_crl(
         engine,

@@ -151,8 +151,8 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
         usage=tuple(usage for usage in _read_usage(fields, certificate) if not (revoked_at and usage == ISSUING)),
         leaf_not_after_behavior=fields.choice("not_after_behavior", _LEAF_BEHAVIORS),
         revocation_signature_algorithm=_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
-        addresses=read_urls(fields.object("aia_uris")) if fields.has("aia_uris") else None,
-        revoked=revoked_at,
+        urls=read_urls(fields.object("aia_uris")) if fields.has("aia_uris") else None,
+        revoked_at=revoked_at,
     )
     put_issuer(item.tx, issuer_id, issuer)
     item.report_write_time(fields.time("last_modified"))

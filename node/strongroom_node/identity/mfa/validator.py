@@ -20,7 +20,7 @@ from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.errors import PermissionDenied, format_multierror
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.web import WebFailed
+from strongroom_node.sdk.web import WebRequestFailed
 
 SERVICE_ATTEMPTS_MAX: Final = 5
 """Number of unapproved requests to a user's device before backoff starts."""
@@ -95,7 +95,7 @@ class MFAValidator:
         for method in methods.values():
             try:
                 await self._validate_factor(method, user, get_passcode(_find_passcodes(method, factors) or ()))
-            except (FactorRejected, WebFailed) as error:
+            except (FactorRejected, WebRequestFailed) as error:
                 name = method.name or method.id
                 raise PermissionDenied(f'permission denied: MFA method "{name}" failed: {error}') from None
 
@@ -117,7 +117,7 @@ class MFAValidator:
                 await self._validate_factor(method, user, get_passcode(passcodes))
             except FactorRejected as rejection:
                 reasons.append(str(rejection))
-            except WebFailed as failure:
+            except WebRequestFailed as failure:
                 reasons.append(f"the request to the MFA service failed: {failure}")
             else:
                 return method.id
@@ -128,7 +128,7 @@ class MFAValidator:
         raise PermissionDenied(f"failed to satisfy enforcement {enforcement.name}. error: {message}")
 
     async def _validate_factor(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
-        """Validate one second factor. Raise FactorRejected if it is rejected, or WebFailed if the service fails."""
+        """Validate one second factor. Raise FactorRejected, or WebRequestFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
             await check_passcode(self._store, method, method.settings, user.identity.id, passcode)
         else:
@@ -142,7 +142,7 @@ class MFAValidator:
         try:
             caller = ServiceUser(username, user.address, passcode)
             await load_validator(method.type)(self._environment, method.settings, caller)
-        except WebFailed:
+        except WebRequestFailed:
             if self._environment.now() - started_at < CONFIRM_TIMEOUT_SECONDS:
                 await self._add_failed_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise

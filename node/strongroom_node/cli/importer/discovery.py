@@ -8,11 +8,11 @@ from strongroom_node.cli.importer.collection import Collection, Migration
 from strongroom_node.cli.importer.decision import Baseline, Status
 from strongroom_node.cli.importer.identity import GroupMembers, IdentityRecords
 from strongroom_node.cli.importer.kv import UnversionedSecrets, VersionedSecrets
-from strongroom_node.cli.importer.mounts import BUILTIN_PATHS, Mounts, identify_type, read_mount_table
+from strongroom_node.cli.importer.mounts import BUILTIN_PATHS, Mounts, normalize_mount_type, read_mount_table
 from strongroom_node.cli.importer.policies import ACLPolicies, PasswordPolicies
 from strongroom_node.cli.importer.rounds import Mode, Outcome, Round
 from strongroom_node.cli.importer.servers import ItemFailed
-from strongroom_node.cli.importer.settings import SPECIAL_COLLECTIONS, Settings
+from strongroom_node.cli.importer.settings import SPECIAL_COLLECTIONS, SettingCollection
 from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.transit import TransitKeys
 
@@ -34,7 +34,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
         target_mount = target_table.get(path)
         is_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
         if path in BUILTIN_PATHS or not (
-            is_planned or (target_mount and identify_type(target_mount) == identify_type(entry))
+            is_planned or (target_mount and normalize_mount_type(target_mount) == normalize_mount_type(entry))
         ):
             continue
         migration.accessors[entry["accessor"]] = (target_mount or entry)["accessor"]
@@ -46,7 +46,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
             collection.is_target_missing = is_planned
             mount_collections.append(collection)
         omissions = catalog.AUTH_OMISSIONS if path.startswith("auth/") else catalog.ENGINE_OMISSIONS
-        await _report_omissions(migration, path, omissions.get(identify_type(entry), {}))
+        await _report_omissions(migration, path, omissions.get(normalize_mount_type(entry), {}))
     migration.omissions.update(catalog.SYSTEM_OMISSIONS.items())
     await _report_omissions(migration, "", catalog.SYSTEM_LISTINGS)
     await import_round.visit(
@@ -73,13 +73,13 @@ def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
 
 def _list_collections(migration: Migration, path: str, entry: Body, *, is_mount_new: bool) -> list[Collection]:
     # With the accessor in the key, a mount that was replaced on the source does not cause deletions on the target.
-    mount_type = identify_type(entry)
+    mount_type = normalize_mount_type(entry)
     key = f"{path} {entry['accessor']} "
     specs = (catalog.AUTH_SETTINGS if path.startswith("auth/") else catalog.ENGINE_SETTINGS).get(mount_type)
     if specs is None:
         migration.omissions.add((path, f"the contents of a {mount_type} mount: configure it again"))
     collections: list[Collection] = [
-        SPECIAL_COLLECTIONS.get((mount_type, spec.path), Settings)(
+        SPECIAL_COLLECTIONS.get((mount_type, spec.path), SettingCollection)(
             migration, path, spec, key + spec.path, is_mount_new=is_mount_new
         )
         for spec in specs or ()

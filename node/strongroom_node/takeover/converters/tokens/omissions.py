@@ -13,14 +13,14 @@ LEASES: Final = "leases that will not be revoked"
 _REASONS_MAX: Final = 8
 
 
-def build_loss_path(mount: SourceMount | None) -> str:
+def build_omission_path(mount: SourceMount | None) -> str:
     """Return the path under which a mount's tokens and leases are omitted: its own, or its lease lookup path."""
     if mount is None:
         return "sys/leases/lookup/"
     return mount.entry.path if mount.omission else "sys/leases/lookup/" + mount.entry.path
 
 
-class LossCounter:
+class OmissionCounter:
     """Counts the omitted tokens and leases of one namespace, by path and reason."""
 
     def __init__(self, namespace: SourceNamespace) -> None:
