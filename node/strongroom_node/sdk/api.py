@@ -4,7 +4,6 @@ A name in `__all__` keeps working in later releases.
 """
 
 from strongroom_client.common.backoff import Backoff
-from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext, SecretType
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -95,7 +94,7 @@ __all__ = [
     "UpstreamFailed",
     "UsernameTemplate",
     "WebClient",
-    "WebFailed",  # noqa: F822 -- a deprecated alias, which `import *` must still provide
+    "WebFailed",
     "WebRequestFailed",
     "WebResponse",
     "Where",
@@ -108,4 +107,5 @@ __all__ = [
     "with_whole_seconds",
 ]
 
-keep_released_names(__name__, WebFailed="WebRequestFailed")
+WebFailed = WebRequestFailed
+"""The released name. It does not warn, because `import *` would trigger the warning in plugins that never use it."""
