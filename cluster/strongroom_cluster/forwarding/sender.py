@@ -357,7 +357,8 @@ class _InFlightLimit:
                 if waiter.done() and not waiter.cancelled():
                     self.release(size)
                 else:
-                    self._waiters.remove((waiter, size))
+                    with suppress(ValueError):  # `_admit_waiters` may have dropped the cancelled waiter
+                        self._waiters.remove((waiter, size))
                     self._admit_waiters()
                 raise
         else:

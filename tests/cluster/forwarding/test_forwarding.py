@@ -317,6 +317,19 @@ async def test_requests_in_flight_and_waiting_are_bounded(
     assert standby._in_flight_limit._bytes == 0
 
 
+async def test_waiting_requests_can_be_cancelled_at_the_same_time(monkeypatch) -> None:
+    monkeypatch.setattr(sender, "IN_FLIGHT_MAX", 1)
+    limit = sender._InFlightLimit()
+    await limit.acquire(1)
+    waiters = [asyncio.create_task(limit.acquire(1)) for _ in range(2)]
+    await asyncio.sleep(0)
+    for waiter in waiters:
+        waiter.cancel()
+    await asyncio.wait(waiters)
+    assert [waiter.cancelled() for waiter in waiters] == [True, True]
+    assert limit.count == 1
+
+
 async def test_bytes_in_flight_are_bounded(active: ActiveNode, standby: ForwardSender, monkeypatch) -> None:
     monkeypatch.setattr(sender, "IN_FLIGHT_BYTES_MAX", 10)
     # an oversized request is allowed if it is the only one
