@@ -116,10 +116,11 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
             continue
         certificate = ParsedCertificate(stored.certificate)
         not_after = int(certificate.not_valid_after_utc.timestamp())
-        if not_after < now or (expires_before and not_after >= expires_before):
-            if expires_before and not request.has("name"):
-                next_cursor = ""
-                break  # the remaining certificates expire even later
+        expires_too_late = bool(expires_before) and not_after >= expires_before
+        if expires_too_late and not request.has("name"):
+            next_cursor = ""
+            break  # the remaining certificates expire even later
+        if expires_too_late or not_after < now:
             continue
         if request.get("unreplaced", False) and _has_newer_certificate(
             engine, certificate, not_after, latest_serials_by_name

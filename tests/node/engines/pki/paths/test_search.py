@@ -64,6 +64,15 @@ async def test_inventory_and_certificate_lists_are_paginated(ca_mount, issue):
     assert details["key_info"][seen[0]]["names"] == ["a.example.com"]
 
 
+async def test_search_by_expiry_continues_past_a_certificate_that_expired_between_pages(ca_mount, issue):
+    serials = [await issue("a.example.com", days) for days in (1, 2, 3, 9)]
+    query = {"ends_before": format_timestamp(int(ca_mount.clock()) + 4 * DAY)}
+    first_page = await ca_mount.body("read", "inventory", query | {"limit": 1})
+    assert first_page["keys"] == [serials[0]]
+    ca_mount.clock.now += 2 * DAY + 1
+    assert await search_inventory(ca_mount, **query, after=first_page["after"]) == [serials[2]]
+
+
 async def test_paginated_search_finds_matches_behind_certificates_with_many_names(ca_mount, issue, monkeypatch):
     monkeypatch.setattr(search, "DETAILS_MAX", 4)
     monkeypatch.setattr(search, "SCAN_KEYS_MAX", 3)
