@@ -105,6 +105,12 @@ def test_auto_unseal_status_prints_the_recovery_seal(strongroom, vault: FakeVaul
     assert "Total Recovery Shares    5\n" in out
 
 
+def test_json_status_includes_the_recovery_seal_type(strongroom, vault: FakeVault) -> None:
+    vault.add_response("GET", "sys/seal-status", {**UNSEALED, "recovery_seal": True, "recovery_seal_type": "shamir"})
+    vault.add_response("GET", "sys/leader", {"ha_enabled": False})
+    assert '"recovery_seal": true,\n  "recovery_seal_type": "shamir",' in strongroom("status", "-format=json").out
+
+
 def test_unavailable_seal_is_printed_with_its_retry_delay(strongroom, vault: FakeVault) -> None:
     unavailable = {"reason": "cannot connect: connection refused", "retry_seconds": 8}
     vault.add_response(

@@ -36,6 +36,7 @@ SEAL_KEYS: Final = (
     "on_hold",
     "warnings",
     "recovery_seal",
+    "recovery_seal_type",
     "storage_type",
 )
 LEADER_KEYS: Final = (
@@ -75,9 +76,7 @@ def read_leader_status(context: Context, *, is_sealed: bool) -> Body:
 
 def merge_status(seal_status: Body, leader_status: Body) -> Body:
     """Merge the seal status and the leader status into one dict."""
-    merged = {
-        key: seal_status[key] for key in (*SEAL_KEYS, *sorted(set(seal_status) - set(SEAL_KEYS))) if key in seal_status
-    }
+    merged = dict(seal_status)
     merged.update({key: leader_status[key] for key in LEADER_KEYS if key in leader_status})
     merged.setdefault("ha_enabled", False)
     ordered_status = {key: merged[key] for key in (*SEAL_KEYS, *LEADER_KEYS) if key in merged}
