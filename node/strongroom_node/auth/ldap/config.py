@@ -20,7 +20,7 @@ _METHOD_FIELDS: Final[dict[str, Field]] = {
     "rotation_url": Text("Server on which `config/rotate-root` changes the password; `url` by default."),
     "schema": Text(
         "How `config/rotate-root` changes the password: openldap, or ad for Active Directory.",
-        options=("openldap", "ad", "racf"),
+        options=("openldap", "ad"),
     ),
     "enable_samaccountname_login": Bool("Match sAMAccountName when `upndomain` is set. Always enabled."),
 }
