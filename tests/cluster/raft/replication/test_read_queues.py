@@ -99,7 +99,7 @@ class FakeSnapshotReader:
 
 
 def test_snapshot_transfer_advances_only_on_a_new_acknowledgement() -> None:
-    outgoing = OutgoingSnapshot(FakeSnapshotReader(), sent=300, confirmed=100)
+    outgoing = OutgoingSnapshot(FakeSnapshotReader(), sent_bytes=300, acked_bytes=100)
     assert not outgoing.acknowledge(100)
     assert not outgoing.acknowledge(0)
     assert not outgoing.acknowledge(400)
