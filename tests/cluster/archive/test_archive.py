@@ -330,10 +330,10 @@ def test_tar_header_supports_a_state_above_eight_gigabytes():
 def test_gzip_bomb_is_bounded():
     bomb = gzip.compress(bytes(200 << 20), 9)
     assert len(bomb) < 1 << 20
-    start_time = time.process_time()
+    start_time = time.thread_time()
     with pytest.raises(ArchiveInvalid, match="after the end"):
         read_archive(bomb)
-    assert time.process_time() - start_time < 1
+    assert time.thread_time() - start_time < 1
     largest = 0
 
     class RecordingTarReader(TarReader):

@@ -192,7 +192,8 @@ async def test_lost_connection_is_an_unknown_outcome(active: ActiveNode, standby
 async def test_timeout_is_an_unknown_outcome_and_cancels_the_handler(
     active: ActiveNode, standby: ForwardSender
 ) -> None:
-    with pytest.raises(ForwardOutcomeUnknown, match="in time"):
+    """Both nodes enforce the same timeout, so either can be the first to report it."""
+    with pytest.raises(ForwardOutcomeUnknown, match=r"did not respond in time|timed out on the active node"):
         await standby.forward("n1", active.address, {"do": "wait"}, b"", 0.1)
     await wait_until(lambda: active.receiver.running == 0)
     assert len(active.requests) == 1

@@ -218,11 +218,7 @@ async def test_tidy_skips_corrupt_records(harness):
     await tx.commit()
     for target in ("leases", "tokens"):
         assert harness.worker.start_tidy(target)
-    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        task = group.create_task(harness.worker.run())
-        while not all(harness.worker.start_tidy(target) for target in ("leases", "tokens")):
-            await asyncio.sleep(0.001)
-        task.cancel()
+    await harness.worker.run_until_idle()
     await revoke_all_due(harness.worker)
     assert harness.revoked == [lost]
 

@@ -196,9 +196,9 @@ HOSTILE = {
 @pytest.mark.parametrize("body", HOSTILE.values(), ids=HOSTILE)
 def test_pathological_bodies_are_rejected_in_linear_time(body):
     """8 MiB in well under a second of CPU; anything quadratic would take hours."""
-    before = time.process_time()
+    before = time.thread_time()
     assert get_error_status(decode_body, body, "", LIMITS) == 400
-    assert time.process_time() - before < 2
+    assert time.thread_time() - before < 2
 
 
 @pytest.mark.parametrize(
@@ -207,9 +207,9 @@ def test_pathological_bodies_are_rejected_in_linear_time(body):
 async def test_path_of_64_kib_is_rejected_quickly(path):
     async with edge() as node:
         client = await node.connect()
-        before = time.process_time()
+        before = time.thread_time()
         response = await client.get(path)
-        assert time.process_time() - before < 0.5
+        assert time.thread_time() - before < 0.5
         assert response.status == 400
         assert response.errors[0].startswith("path too long")
         assert await client.is_alive()

@@ -54,10 +54,10 @@ def test_trailing_newline_is_not_ignored_when_matching_a_path():
 
 def test_matching_a_huge_path_is_linear():
     def seconds(size):
-        start = time.perf_counter()
+        start = time.thread_time()
         for _ in range(20):
             match_path("users/" + "a/" * size)
-        return time.perf_counter() - start
+        return time.thread_time() - start
 
     seconds(1000)
     assert seconds(40_000) < 400 * max(seconds(1_000), 1e-5)

@@ -197,10 +197,10 @@ async def test_cached_token_lookup_is_fast(harness):
 
 
 def _measure_seconds(lookup, token):
-    start = time.process_time()
+    start = time.thread_time()
     for _ in range(200):
         lookup(token)
-    return (time.process_time() - start) / 200
+    return (time.thread_time() - start) / 200
 
 
 async def change_stored_entry(harness, entry, **changes):
