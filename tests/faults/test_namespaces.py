@@ -8,6 +8,7 @@ from support.harness.clusters.workers import workers, write_workers_only_command
 from support.suites.namespace_suite import check_namespaces
 
 
+@pytest.mark.integration
 def test_namespaces_work_on_every_node_and_survive_a_leader_failure(tmp_path: Path) -> None:
     with running_cluster(tmp_path, extra="workers = 1") as cluster:
         first, second = cluster.standbys()
