@@ -100,7 +100,9 @@ class WorkerMetrics(Metrics):
         if not request.is_forwarded:
             super().record_handled(request, response, seconds)
 
-    def request(self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False) -> None:
+    def record_request(
+        self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
+    ) -> None:
         """Record a request's duration for the next report."""
         self._handled.setdefault((mount_path, operation, is_login), []).append(seconds)
 
