@@ -329,8 +329,8 @@ class _Link(asyncio.Protocol):
 
     def send_and_close(self, message: Message) -> None:
         """Send a final message and close, ignoring further input. Only the first call has an effect."""
-        if self._transport is None or self.is_closed:
-            return  # an asyncio transport that was closed twice cannot be aborted
+        if self._transport is None or self.is_closed or self._transport.is_closing():
+            return  # an asyncio TLS transport cannot be aborted after a second close, even if the first was the peer's
         self.send_message(message)
         self.is_closed = True
         self._transport.close()

@@ -280,14 +280,16 @@ async def test_connection_to_a_non_member_is_closed_after_a_timeout(server, monk
     writer.transport.abort()
 
 
-async def test_send_and_close_is_idempotent() -> None:
-    """A non-member can be rejected twice during a membership change, and asyncio cannot abort a transport that was
-    closed twice.
+@pytest.mark.parametrize(("is_closing", "expected"), [(False, ["write", "close", "abort"]), (True, ["abort"])])
+async def test_send_and_close_never_closes_a_transport_twice(is_closing, expected) -> None:
+    """A non-member can be rejected twice during a membership change, or while it disconnects. asyncio cannot abort a
+    transport that was closed twice.
     """
     calls: list[str] = []
     connection = SimpleNamespace(
         get_write_buffer_size=lambda: 0,
         write=lambda _data: calls.append("write"),
+        is_closing=lambda: is_closing,
         close=lambda: calls.append("close"),
         abort=lambda: calls.append("abort"),
     )
@@ -296,7 +298,7 @@ async def test_send_and_close_is_idempotent() -> None:
     for _ in range(2):
         link.send_and_close(wire.NotMember())
     link.abort()
-    assert calls == ["write", "close", "abort"]
+    assert calls == expected
 
 
 async def test_http_request_is_rejected(server) -> None:
