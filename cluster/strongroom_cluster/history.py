@@ -87,12 +87,12 @@ class LogHistory:
             self._machine.on_entry = self._append_to_tail
             self._append_to_tail(self._machine.applied_index, self._machine.applied_term, None)
 
-    async def wait_for_entry(self, after: int, seconds: float) -> None:
-        """Wait up to `seconds` for an entry above index `after`. Requires `retain`."""
+    async def wait_for_entry(self, after: int, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` for an entry above index `after`. Requires `retain`."""
         if self._machine.applied_index <= after:
             self._entry_appended.clear()
             try:
-                async with asyncio.timeout(seconds):
+                async with asyncio.timeout(timeout_seconds):
                     await self._entry_appended.wait()
             except TimeoutError:
                 return

@@ -85,13 +85,13 @@ class MirrorLog:
             for listener in self.on_applied:
                 listener()
 
-    async def wait_for_change(self, seconds: float) -> None:
+    async def wait_for_change(self, timeout_seconds: float) -> None:
         """Sleep before the caller retries, because only the writing process tracks leadership."""
-        await asyncio.sleep(seconds)
+        await asyncio.sleep(timeout_seconds)
 
-    async def wait_until_applied(self, index: int, seconds: float) -> bool:
-        """Wait up to `seconds` for an index, and return whether it was applied."""
-        deadline = time.monotonic() + seconds
+    async def wait_until_applied(self, index: int, timeout_seconds: float) -> bool:
+        """Wait up to `timeout_seconds` for an index, and return whether it was applied."""
+        deadline = time.monotonic() + timeout_seconds
         while self.applied_index < index and time.monotonic() < deadline:
             await asyncio.sleep(APPLIED_POLL_SECONDS)
             self.poll_changes()

@@ -69,21 +69,21 @@ class LogNotifier:
                     waiter.set_result(None)
             self._index_waiters = [pair for pair in self._index_waiters if pair[0] > index]
 
-    async def wait_for_change(self, seconds: float) -> None:
-        """Wait up to `seconds` for the leader or the state to change."""
+    async def wait_for_change(self, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` for the leader or the state to change."""
         changed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._change_waiters.append(changed)
-        await asyncio.wait([changed], timeout=seconds)
+        await asyncio.wait([changed], timeout=timeout_seconds)
         if not changed.done():
             self._change_waiters.remove(changed)
             changed.cancel()
 
-    async def wait_for_index(self, index: int, seconds: float) -> None:
-        """Wait up to `seconds` for `index`, which must not be applied yet, to be applied."""
+    async def wait_for_index(self, index: int, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` for `index`, which must not be applied yet, to be applied."""
         applied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         entry = (index, applied)
         self._index_waiters.append(entry)
-        await asyncio.wait([applied], timeout=seconds)
+        await asyncio.wait([applied], timeout=timeout_seconds)
         if not applied.done():
             self._index_waiters.remove(entry)
             applied.cancel()
@@ -118,12 +118,12 @@ class NotifyingLog(ABC):
         """Call `listener` with the applied index whenever it advances, for housekeeping."""
         self._notifier.on_applied.append(listener)
 
-    async def wait_for_change(self, seconds: float) -> None:
-        """Wait up to `seconds` for the leader or this node's state to change."""
-        await self._notifier.wait_for_change(seconds)
+    async def wait_for_change(self, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` for the leader or this node's state to change."""
+        await self._notifier.wait_for_change(timeout_seconds)
 
-    async def wait_until_applied(self, index: int, seconds: float) -> bool:
-        """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
+    async def wait_until_applied(self, index: int, timeout_seconds: float) -> bool:
+        """Wait up to `timeout_seconds` for this node to apply `index`, and return whether it has."""
         if self.applied_index < index:
-            await self._notifier.wait_for_index(index, seconds)
+            await self._notifier.wait_for_index(index, timeout_seconds)
         return self.applied_index >= index

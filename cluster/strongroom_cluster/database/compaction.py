@@ -107,9 +107,9 @@ class LogCompactor:
             session, position.index, keep_entries, max(keep_bytes, self._log_bytes_min)
         )
 
-    async def _wait_unless_stopping(self, seconds: float) -> None:
+    async def _wait_unless_stopping(self, timeout_seconds: float) -> None:
         if not self._is_stopping:
-            await sleep_unless_woken(self._wakeup, seconds)
+            await sleep_unless_woken(self._wakeup, timeout_seconds)
 
     def _close_session(self) -> None:
         if self._session is not None:

@@ -3,9 +3,9 @@
 import asyncio
 
 
-async def sleep_unless_woken(wakeup: asyncio.Event, seconds: float) -> None:
-    """Clear the event, then wait up to `seconds` for it to be set."""
+async def sleep_unless_woken(wakeup: asyncio.Event, timeout_seconds: float) -> None:
+    """Clear the event, then wait up to `timeout_seconds` for it to be set."""
     wakeup.clear()
-    timer = asyncio.get_running_loop().call_later(seconds, wakeup.set)
+    timer = asyncio.get_running_loop().call_later(timeout_seconds, wakeup.set)
     await wakeup.wait()
     timer.cancel()

@@ -364,10 +364,10 @@ class _InFlightLimit:
         else:
             self._reserve_capacity(size)
 
-    async def wait_until_empty(self, seconds: float) -> None:
-        """Wait up to `seconds` until no request is in flight."""
+    async def wait_until_empty(self, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` until no request is in flight."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout_seconds):
                 while self.count:
                     waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
                     self._drain_waiters.append(waiter)

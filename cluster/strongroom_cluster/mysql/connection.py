@@ -103,18 +103,20 @@ class MySQLConnection:
             self.terminate()
         return self._driver.is_open
 
-    async def query(self, statement: str, *, seconds: float = QUERY_TIMEOUT_SECONDS) -> tuple[tuple[Any, ...], ...]:
+    async def query(
+        self, statement: str, *, timeout_seconds: float = QUERY_TIMEOUT_SECONDS
+    ) -> tuple[tuple[Any, ...], ...]:
         """Run a statement and return its rows. Raises DatabaseUnreachable or StatementFailed."""
-        await self.execute(statement, seconds=seconds)
+        await self.execute(statement, timeout_seconds=timeout_seconds)
         return self._driver.rows
 
-    async def execute(self, statement: str | bytes, *, seconds: float = QUERY_TIMEOUT_SECONDS) -> int:
+    async def execute(self, statement: str | bytes, *, timeout_seconds: float = QUERY_TIMEOUT_SECONDS) -> int:
         """Run a statement and return the number of rows that it matched. Raises DatabaseUnreachable or StatementFailed.
 
         A statement that times out is not killed, and may still commit; only its connection is closed.
         """
         self._is_idle = False
-        timer = SteppedTimer(seconds, self.terminate)
+        timer = SteppedTimer(timeout_seconds, self.terminate)
         try:
             return int(await self._driver.query(statement))
         except Error as error:

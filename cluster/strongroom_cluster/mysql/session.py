@@ -95,7 +95,7 @@ class MySQLSession:
         """Create the database and the tables unless the leader row exists, and check their storage engine."""
         if not await self.has_tables():
             for statement in self._tables.build_create_statements(random_bytes(16).hex()):
-                await self._execute(statement, seconds=CREATE_TIMEOUT_SECONDS)
+                await self._execute(statement, timeout_seconds=CREATE_TIMEOUT_SECONDS)
             _log.info("tables created", server=self._connection.server)
         if rows := await self._query(self._tables.build_engine_query()):
             name, engine = rows[0]
@@ -169,7 +169,7 @@ class MySQLSession:
             f"SELECT log_index, term, data FROM {log} AS e WHERE log_index {span} AND (SELECT COALESCE(SUM(size), 0)"
             f" FROM {log} AS b WHERE b.log_index {span} AND b.log_index < e.log_index) < {FETCH_BYTES_MAX}"
             " ORDER BY log_index",
-            seconds=compute_timeout(FETCH_BYTES_MAX),
+            timeout_seconds=compute_timeout(FETCH_BYTES_MAX),
         )
         return leader_row, [LogEntry(*row) for row in rows]
 
@@ -245,7 +245,7 @@ class MySQLSession:
             )
         if time.monotonic() > self._renewed_at + RENEW_INTERVAL_SECONDS and not await self.renew(term):
             return False
-        return bool(await self._execute(statement, seconds=compute_timeout(len(statement))))
+        return bool(await self._execute(statement, timeout_seconds=compute_timeout(len(statement))))
 
     async def find_entry(self, index: int) -> EntryStatus:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
@@ -269,7 +269,7 @@ class MySQLSession:
         )
 
     async def _aggregate(self, query: str) -> int:
-        return int((await self._query(query, seconds=_MAINTENANCE_TIMEOUT_SECONDS))[0][0] or 0)
+        return int((await self._query(query, timeout_seconds=_MAINTENANCE_TIMEOUT_SECONDS))[0][0] or 0)
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
@@ -284,7 +284,7 @@ class MySQLSession:
     async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
         """Store one part of a snapshot."""
         head = f"INSERT INTO {self._tables.state} VALUES ({snapshot_id}, {number}, ".encode()
-        await self._execute(head + encode_blob(data) + b")", seconds=compute_timeout(len(data)))
+        await self._execute(head + encode_blob(data) + b")", timeout_seconds=compute_timeout(len(data)))
 
     async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
         """Return one part of a snapshot."""
@@ -328,7 +328,7 @@ class MySQLSession:
         )
 
     async def _delete(self, from_clause: str) -> bool:
-        return bool(await self._execute(f"DELETE FROM {from_clause}", seconds=_MAINTENANCE_TIMEOUT_SECONDS))
+        return bool(await self._execute(f"DELETE FROM {from_clause}", timeout_seconds=_MAINTENANCE_TIMEOUT_SECONDS))
 
 
 def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]) -> bytes:

@@ -73,14 +73,14 @@ class PostgresqlConnection:
         return int(self._connection.get_server_pid())
 
     async def query(
-        self, query: str, *arguments: object, seconds: float = QUERY_TIMEOUT_SECONDS
+        self, query: str, *arguments: object, timeout_seconds: float = QUERY_TIMEOUT_SECONDS
     ) -> "list[asyncpg.Record]":
         """Run a query and return its rows. Raises DatabaseUnreachable or DatabaseRejected.
 
         A query is never canceled, because the server would then report a commit that its standby may not have. The
         connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
-        timer = SteppedTimer(seconds, self.terminate)
+        timer = SteppedTimer(timeout_seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
         except asyncpg.PostgresError as error:

@@ -111,11 +111,11 @@ class EntryPipeline:
             self._configuration.end_quorum_recovery()
         return term
 
-    def _record_apply_stats(self, entries: int, seconds: float) -> None:
+    def _record_apply_stats(self, entries: int, duration_seconds: float) -> None:
         stats = self._context.stats
         stats.applied += entries
         stats.apply_entries.observe(entries)
-        stats.apply_seconds.observe(seconds)
+        stats.apply_seconds.observe(duration_seconds)
 
     def _reject_overwritten(self) -> None:
         """Reject proposals from earlier terms that are pending after this term's first entry: they were overwritten."""

@@ -141,10 +141,10 @@ class RaftEventLogger:
                 self._suppressed_counts.pop(key, None)
         getattr(_log, spec.level)(event.value, node=self._node, **fields)
 
-    def _is_due(self, event: RaftEvent, peer: str, seconds: float, fields: dict[str, Any]) -> bool:
+    def _is_due(self, event: RaftEvent, peer: str, interval_seconds: float, fields: dict[str, Any]) -> bool:
         key, current_time = (event, peer), self._now()
         last_logged_at = self._last_logged_at.get(key)
-        if last_logged_at is not None and current_time - last_logged_at < seconds:
+        if last_logged_at is not None and current_time - last_logged_at < interval_seconds:
             self._suppressed_counts[key] = self._suppressed_counts.get(key, 0) + 1
             return False
         self._last_logged_at[key] = current_time

@@ -14,9 +14,11 @@ class SteppedTimer:
     could cause a failover, and failing the readiness probe could remove a healthy node from its load balancer.
     """
 
-    def __init__(self, seconds: float, on_timeout: Callable[[], None], *, step_seconds: float = STEP_SECONDS) -> None:
+    def __init__(
+        self, timeout_seconds: float, on_timeout: Callable[[], None], *, step_seconds: float = STEP_SECONDS
+    ) -> None:
         self._step_seconds = step_seconds
-        self._remaining_seconds = seconds
+        self._remaining_seconds = timeout_seconds
         self._on_timeout = on_timeout
         self._start_step()
 

@@ -112,9 +112,9 @@ class SpoolWriter:
             future.fail(self._report_failure(str(error)))
         self._flush_batch()
 
-    def _acknowledge_batch(self, future: WriteFuture, seconds: float) -> None:
-        self._sync_speed.record_sync(seconds)
-        self.write_seconds.observe(seconds)
+    def _acknowledge_batch(self, future: WriteFuture, duration_seconds: float) -> None:
+        self._sync_speed.record_sync(duration_seconds)
+        self.write_seconds.observe(duration_seconds)
         self._failed_at = float("-inf")
         future.resolve(0)
         self._on_written()

@@ -88,9 +88,9 @@ class NodeServices:
 
         Only the primary's active node may, and after a takeover only once the cluster is activated.
         """
-        self.barrier.fence.require_open()
+        self.barrier.fence.require_unfenced()
         await self.require_active()
-        self.barrier.fence.require_open()
+        self.barrier.fence.require_unfenced()
         self.hold.require_no_hold()
 
     def close(self) -> None:

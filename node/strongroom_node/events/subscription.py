@@ -13,7 +13,7 @@ from strongroom_node.events.selector import EventSelector
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, RequestError
 from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_message_frame, encode_ping_frame
-from strongroom_node.watch.protocol import LOCKED, UNREADABLE
+from strongroom_node.watch.protocol import LOCKED, STATE_UNREADABLE
 from strongroom_storage.errors import StorageError
 
 PING_TICKS: Final = 15
@@ -88,14 +88,14 @@ class Subscription:
         except SubscriptionTerminated as error:
             code, reason = RETRY_LATER, str(error)
         except (RequestError, StorageError):
-            code, reason = RETRY_LATER, UNREADABLE
+            code, reason = RETRY_LATER, STATE_UNREADABLE
         yield encode_ping_frame(self._position.encode()) + encode_close_frame(code, reason)
 
     def close(self) -> None:
         """Release the slot."""
         self._cleanup.close()
 
-    async def _run_slice(self, seconds: float) -> bytes:
+    async def _run_slice(self, budget_seconds: float) -> bytes:
         """Return the next frames, and advance the position only if all of them are returned."""
         position, tick = self._position, self._feed.tick_count
         frames: list[bytes] = []
@@ -113,7 +113,7 @@ class Subscription:
                     if is_allowed(event):
                         frames.append(self._get_frame(cached))
                 position = event.id
-                if time.perf_counter() - started_at >= seconds:
+                if time.perf_counter() - started_at >= budget_seconds:
                     break
             self._previous_slice_seconds = time.perf_counter() - started_at
         except PolicyNotCompiled:

@@ -251,10 +251,10 @@ class Drills:
         finally:
             self._cluster.store.set_silent(is_silent=False)
 
-    async def _watch_standbys(self, standbys: Mapping[str, str], seconds: float) -> str:
-        """Wait for `seconds`, or return the reason as soon as a standby fails."""
+    async def _watch_standbys(self, standbys: Mapping[str, str], duration_seconds: float) -> str:
+        """Wait for `duration_seconds`, or return the reason as soon as a standby fails."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(duration_seconds):
                 while not (failure := await self._describe_failed_standbys(standbys)):  # noqa: ASYNC110  -- probes are polls
                     await asyncio.sleep(PROBE_INTERVAL_SECONDS)
                 return failure

@@ -36,10 +36,10 @@ class GatewayLog(OrderedLog, Protocol):
         """
         ...
 
-    async def wait_for_change(self, seconds: float) -> None:
-        """Wait up to `seconds` for the leader to change."""
+    async def wait_for_change(self, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` for the leader to change."""
         ...
 
-    async def wait_until_applied(self, index: int, seconds: float) -> bool:
-        """Wait up to `seconds` for this node to apply `index`, and return whether it has."""
+    async def wait_until_applied(self, index: int, timeout_seconds: float) -> bool:
+        """Wait up to `timeout_seconds` for this node to apply `index`, and return whether it has."""
         ...

@@ -47,8 +47,8 @@ class ProbedLog(Protocol):
         """Return an applied index that covers every write acknowledged so far. Raises ProposalRejected."""
         ...
 
-    async def wait_for_change(self, seconds: float) -> None:
-        """Wait up to `seconds` for the leader to change."""
+    async def wait_for_change(self, timeout_seconds: float) -> None:
+        """Wait up to `timeout_seconds` for the leader to change."""
         ...
 
 

@@ -61,7 +61,7 @@ class ConsulAgent:
                 headers=headers,
                 body=body,
                 tls=self.tls,
-                seconds=timeout_seconds,
+                timeout_seconds=timeout_seconds,
                 bytes_max=bytes_max,
                 unix_socket=self.unix_socket,
             )

@@ -22,7 +22,7 @@ from cryptography.x509.oid import NameOID
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.runtime.core import Core
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -184,7 +184,7 @@ def load_stored_certificate(path: Path) -> x509.Certificate | None:
         content = path.read_bytes()
         certificate = x509.load_pem_x509_certificate(content)
         key = serialization.load_pem_private_key(content, None)
-    except (OSError, *UNREADABLE):
+    except (OSError, *PARSE_ERRORS):
         return None
     return certificate if key.public_key() == certificate.public_key() else None
 
@@ -193,7 +193,7 @@ def _is_self_signed(certificate: x509.Certificate) -> bool:
     """Check the signature, not only the names, because a CA may have the same subject."""
     try:
         certificate.verify_directly_issued_by(certificate)
-    except (InvalidSignature, *UNREADABLE):
+    except (InvalidSignature, *PARSE_ERRORS):
         return False
     return True
 

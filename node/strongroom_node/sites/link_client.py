@@ -164,7 +164,7 @@ class LinkClient:
             headers=_HEADERS,
             body=message,
             tls=await self._load_tls_context(link.ca_certificates) if address.startswith("https:") else None,
-            seconds=timeout_seconds,
+            timeout_seconds=timeout_seconds,
             bytes_max=RESPONSE_BYTES_MAX,
         )
         if response.status != 200:

@@ -113,25 +113,25 @@ class Metrics:
         """Set a gauge. Prefer `readings` for a value that can be read at any time."""
         self._gauges[name][_normalize_labels(name, labels)] = value
 
-    def record_handled(self, request: Request, response: Response | None, seconds: float) -> None:
+    def record_handled(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""
         mount = request.mount
         if mount is None:
-            self.record_request(seconds, "", request.operation)
+            self.record_request(duration_seconds, "", request.operation)
             return
         declaration = request.declaration
         is_login = mount.is_auth and declaration is not None and declaration.unauthenticated
         path = TENANT_MOUNTS if request.namespace else mount.path
-        self.record_request(seconds, path, request.operation, is_login)
+        self.record_request(duration_seconds, path, request.operation, is_login)
         auth = response.auth if response is not None else None
         if auth is not None and auth.client_token and mount.is_auth and not request.relative.startswith("renew"):
             self.record_token_created(mount.type, path, auth.lease_duration, auth.token_type)
 
     def record_request(
-        self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
+        self, duration_seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
     ) -> None:
         """Record a request's duration. `mount_path` is empty if no mount handled it."""
-        milliseconds = seconds * _MILLISECONDS_PER_SECOND
+        milliseconds = duration_seconds * _MILLISECONDS_PER_SECOND
         (self._logins if is_login else self._requests).observe(milliseconds)
         if mount_path:
             key = (operation, mount_path)
@@ -155,16 +155,16 @@ class Metrics:
             token_type=token_type,
         ).add()
 
-    def record_seal_call(self, operation: str, seconds: float, is_failed: bool) -> None:
+    def record_seal_call(self, operation: str, duration_seconds: float, is_failed: bool) -> None:
         """Record a call to the seal to `encrypt` or `decrypt` a key."""
         self.counter(f"seal.{operation}").add()
         self.counter(f"seal.{operation}.error").add(float(is_failed))
-        self.summary(f"seal.{operation}.time").observe(seconds * _MILLISECONDS_PER_SECOND)
+        self.summary(f"seal.{operation}.time").observe(duration_seconds * _MILLISECONDS_PER_SECOND)
 
-    def record_snapshot_saved(self, name: str, seconds: float, size: int) -> None:
+    def record_snapshot_saved(self, name: str, duration_seconds: float, size: int) -> None:
         """Count a snapshot that the schedule `name` has saved."""
         self.summary("autosnapshots.save.duration", snapshot_config_name=name).observe(
-            seconds * _MILLISECONDS_PER_SECOND
+            duration_seconds * _MILLISECONDS_PER_SECOND
         )
         self.gauge("autosnapshots.snapshot.size", size, snapshot_config_name=name)
 
@@ -176,10 +176,10 @@ class Metrics:
         """Count a verification of a snapshot of the schedule `name`."""
         self.counter("autosnapshots.verifications", result=result, snapshot_config_name=name).add()
 
-    def record_snapshots_rotated(self, name: str, seconds: float) -> None:
+    def record_snapshots_rotated(self, name: str, duration_seconds: float) -> None:
         """Count a deletion of old snapshots by the schedule `name`."""
         self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(
-            seconds * _MILLISECONDS_PER_SECOND
+            duration_seconds * _MILLISECONDS_PER_SECOND
         )
 
     def tick(self) -> None:

@@ -51,14 +51,14 @@ def profile_heap() -> Profile:
     return Profile((("inuse_objects", "count"), ("inuse_space", "bytes")), stacks)
 
 
-def profile_cpu(seconds: float, stop_event: threading.Event) -> Profile:
-    """Sample the CPU time of this process's threads by stack. Blocks for `seconds` or until `stop_event` is set."""
+def profile_cpu(duration_seconds: float, stop_event: threading.Event) -> Profile:
+    """Sample the CPU time of this process's threads by stack. Blocks for the duration or until `stop_event` is set."""
     sample_counts: Counter[Stack] = Counter()
     cpu_nanoseconds: Counter[Stack] = Counter()
     previous_cpu_times: dict[int, int] = {}
     started_at = time.monotonic_ns()
     own_thread = threading.get_ident()
-    while time.monotonic_ns() < started_at + seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
+    while time.monotonic_ns() < started_at + duration_seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
         for thread, frame in _get_thread_frames().items():
             cpu_time = _read_cpu_time(thread)
             cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)

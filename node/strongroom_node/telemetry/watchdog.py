@@ -51,17 +51,17 @@ class LogLimit:
     longest_seconds: float = 0.0
     omitted: int = 0
 
-    def admit(self, now: float, seconds: float) -> int | None:
+    def admit(self, now: float, duration_seconds: float) -> int | None:
         """Return how many stalls were omitted since the last admitted one, or None to omit this one too."""
         if now - self.window_start >= WINDOW_SECONDS:
             self.window_start = now
             self.lines = 0
             self.longest_seconds = 0.0
-        if self.lines >= LINES_PER_WINDOW_MAX and seconds < 2 * self.longest_seconds:
+        if self.lines >= LINES_PER_WINDOW_MAX and duration_seconds < 2 * self.longest_seconds:
             self.omitted += 1
             return None
         self.lines += 1
-        self.longest_seconds = max(self.longest_seconds, seconds)
+        self.longest_seconds = max(self.longest_seconds, duration_seconds)
         omitted = self.omitted
         self.omitted = 0
         return omitted

@@ -19,7 +19,7 @@ Indexes = Mapping[str, int | None]
 Result = dict[str, Any]
 
 SEALED: Final = "this node is sealed or stopping; retry on another node"
-UNREADABLE: Final = "this node cannot read its state; retry on another node"
+STATE_UNREADABLE: Final = "this node cannot read its state; retry on another node"
 RESTORED: Final = "a snapshot was restored; log in again if the token is rejected, then retry"
 POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
 LOCKED: Final = "the namespace is locked; retry later"

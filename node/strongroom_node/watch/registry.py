@@ -10,7 +10,14 @@ from typing import Any, Final
 from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.errors import RequestError, TooManyRequests, Unavailable
 from strongroom_node.watch.indexes import IndexCache
-from strongroom_node.watch.protocol import SEALED, UNREADABLE, NodeState, Result, build_empty_result, find_end_reason
+from strongroom_node.watch.protocol import (
+    SEALED,
+    STATE_UNREADABLE,
+    NodeState,
+    Result,
+    build_empty_result,
+    find_end_reason,
+)
 from strongroom_storage.errors import StorageError
 
 WATCHES_MAX: Final = 4096
@@ -258,4 +265,4 @@ async def _check_watch(watch: Watch, pacer: Pacer) -> Result | None:
     try:
         return await watch.check(pacer)
     except (RequestError, StorageError):
-        return build_empty_result(UNREADABLE)
+        return build_empty_result(STATE_UNREADABLE)

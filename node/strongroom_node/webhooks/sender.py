@@ -90,10 +90,10 @@ class Sender:
             await self._wait_for_retry(webhook, max(delay, attempt.retry_after_seconds))
         return True
 
-    async def _wait_for_retry(self, webhook: LoadedWebhook, seconds: float) -> None:
+    async def _wait_for_retry(self, webhook: LoadedWebhook, delay_seconds: float) -> None:
         """Wait for the delay, or until the operator has changed the settings. New events do not shorten it."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(delay_seconds):
                 while (current := self._store.get_webhook(self._name)) and current.settings == webhook.settings:
                     self.wake.clear()
                     await self.wake.wait()

@@ -95,16 +95,16 @@ class WorkerMetrics(Metrics):
         self._handled: dict[tuple[str, str, bool], list[float]] = {}
         self._stalls: list[float] = []
 
-    def record_handled(self, request: Request, response: Response | None, seconds: float) -> None:
+    def record_handled(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a request, unless it was forwarded and the core process has already counted it."""
         if not request.is_forwarded:
-            super().record_handled(request, response, seconds)
+            super().record_handled(request, response, duration_seconds)
 
     def record_request(
-        self, seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
+        self, duration_seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
     ) -> None:
         """Record a request's duration for the next report."""
-        self._handled.setdefault((mount_path, operation, is_login), []).append(seconds)
+        self._handled.setdefault((mount_path, operation, is_login), []).append(duration_seconds)
 
     def record_stall(self, milliseconds: float) -> None:
         """Record a stall of the event loop for the next report."""

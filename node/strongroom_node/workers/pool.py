@@ -62,13 +62,13 @@ class WorkerPool:
             processes, self._processes = self._processes, []
             await asyncio.gather(*(process.seal() for process in processes))
 
-    async def drain(self, seconds: float, idle_seconds: float) -> None:
+    async def drain(self, timeout_seconds: float, idle_seconds: float) -> None:
         """Tell all workers to finish their requests and exit; see `Listener.drain`."""
         self.may_start.clear()
         for process in self._processes:
-            process.request_shutdown(seconds, idle_seconds)
+            process.request_shutdown(timeout_seconds, idle_seconds)
         if self._tasks:
-            await asyncio.wait(self._tasks, timeout=seconds + idle_seconds + RESTART_BACKOFF.initial_seconds)
+            await asyncio.wait(self._tasks, timeout=timeout_seconds + idle_seconds + RESTART_BACKOFF.initial_seconds)
 
     def reload_settings(self) -> None:
         """Tell all workers to reload their settings."""

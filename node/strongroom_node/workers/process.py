@@ -84,10 +84,10 @@ class WorkerProcess:
         """Notify the worker that its settings have changed."""
         self._channel.send(SETTINGS_CHANGED)
 
-    def request_shutdown(self, seconds: float, idle_seconds: float) -> None:
+    def request_shutdown(self, timeout_seconds: float, idle_seconds: float) -> None:
         """Tell the worker to finish its requests and exit; see `Listener.drain`."""
         is_ready, self.is_ready = self.is_ready, False
-        if not (is_ready and self._channel.send(SHUTDOWN.pack(b"l", seconds, idle_seconds))):
+        if not (is_ready and self._channel.send(SHUTDOWN.pack(b"l", timeout_seconds, idle_seconds))):
             self.kill()
 
     async def seal(self) -> None:

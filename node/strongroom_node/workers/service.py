@@ -220,9 +220,9 @@ class WorkerService:
             self._mirror.barrier.seal()
         self._request_exit(SEALED_DRAIN_SECONDS, 0.0)
 
-    def _request_exit(self, seconds: float, idle_seconds: float) -> None:
+    def _request_exit(self, timeout_seconds: float, idle_seconds: float) -> None:
         if not self._exit_request.done():
-            self._exit_request.set_result((seconds, idle_seconds))
+            self._exit_request.set_result((timeout_seconds, idle_seconds))
 
     def _return_connection(self, listener: int, client: socket.socket, peer: ClientAddress) -> bool:
         return self._channel.send(encode_connection(listener, peer), client)

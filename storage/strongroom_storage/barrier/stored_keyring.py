@@ -81,13 +81,13 @@ class StoredKeyring:
     async def set_rotation(self, rotation: RotationConfig) -> None:
         """Store a new rotation configuration. Raises ValueError if it is invalid."""
         async with self._lock:
-            self._fence.require_open()
+            self._fence.require_unfenced()
             await self._replace(replace(self._keys.require_keyring(), rotation=rotation.validate()))
 
     async def rotate(self) -> int:
         """Add a new active key term and return its number. Older terms still decrypt."""
         async with self._lock:
-            self._fence.require_open()
+            self._fence.require_unfenced()
             keyring = self._keys.require_keyring().with_new_term(random_bytes(KEY_BYTES), self._clock())
             await self._replace(keyring)
             return keyring.active.term

@@ -15,7 +15,7 @@ class WriteFence:
     def __init__(self) -> None:
         self.prefixes: tuple[bytes, ...] | None = None
 
-    def require_open(self) -> None:
+    def require_unfenced(self) -> None:
         """Raise WriteFenced if writes are limited."""
         if self.prefixes is not None:
             raise WriteFenced(_MESSAGE)

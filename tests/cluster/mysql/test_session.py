@@ -150,7 +150,7 @@ async def test_large_write_is_limited_by_the_packet_size_and_gets_a_longer_timeo
 
     async def record(connection, statement, **options):
         if len(statement) > 1 << 20:
-            timeouts.append(options["seconds"])
+            timeouts.append(options["timeout_seconds"])
         return await execute(connection, statement, **options)
 
     monkeypatch.setattr(MySQLConnection, "execute", record)

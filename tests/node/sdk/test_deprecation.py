@@ -10,6 +10,7 @@ from strongroom_node.sdk import errors
 from strongroom_node.sdk.api import Engine, EngineType, Field, Path, Records, Text, TokenParams, Where
 from strongroom_node.sdk.cloud.aws.client import AWS
 from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
 from strongroom_node.sdk.fields import CasePreservingName
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -62,6 +63,7 @@ def test_deprecated_name_is_an_alias_of_its_replacement_and_warns_on_import(modu
         ("aws_rotation", "TASK_SECONDS", 30.0),
         ("rotation.root", "TASK_SECONDS", 30.0),
         ("aws", "MISSING", "NoSuchEntity"),
+        ("certificates", "UNREADABLE", PARSE_ERRORS),
         ("fields", "WrittenName", CasePreservingName),
         ("names", "is_plain", is_normalized_username),
         ("web", "WebFailed", WebRequestFailed),

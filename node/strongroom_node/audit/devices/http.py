@@ -95,7 +95,12 @@ class HTTPSink:
     def _post_body(self, body: bytes) -> int:
         try:
             request = send_request(
-                "POST", self._uri, headers=self._headers, body=body, tls=self._tls, seconds=RESPONSE_TIMEOUT_SECONDS
+                "POST",
+                self._uri,
+                headers=self._headers,
+                body=body,
+                tls=self._tls,
+                timeout_seconds=RESPONSE_TIMEOUT_SECONDS,
             )
             return asyncio.run_coroutine_threadsafe(request, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
         except (WebRequestFailed, TimeoutError) as error:

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes
 
 from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.auth.aws.pkcs7 import is_signed_by, verify_signed_data
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.crypto.keys import load_subject_key
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
@@ -122,7 +122,7 @@ def _load_trusted_certificates(engine: AWSAuthEngine, kind: str) -> list[x509.Ce
 
 @memoize
 def load_certificate(pem: str) -> x509.Certificate:
-    """Parse a PEM certificate. Raise one of the UNREADABLE errors if it is invalid."""
+    """Parse a PEM certificate. Raise one of the PARSE_ERRORS errors if it is invalid."""
     return x509.load_pem_x509_certificate(pem.encode())
 
 
@@ -135,7 +135,7 @@ def build_certificate(before: AWSCertificate | None, request: Request) -> AWSCer
         text = request.get("aws_public_cert", "")
         pem = text if "-----BEGIN " in text else decode_base64(text).decode()
         load_subject_key(load_certificate(pem))
-    except UNREADABLE as error:
+    except PARSE_ERRORS as error:
         raise BadRequest("aws_public_cert must be a PEM certificate, optionally base64-encoded") from error
     return AWSCertificate(pem=pem, type=kind)
 

@@ -13,7 +13,7 @@ from strongroom_node.auth.cert.constraints import CertificateNames, decode_exten
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
 from strongroom_node.auth.cert.records import REVOCATION_MARKER, ROLES, StoredCRL
 from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, ensure_parsed
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -99,7 +99,7 @@ def _parse_client_chain(request: Request) -> Chain:
     try:
         encoded_chain = (request.client_certificate, *request.client_chain)
         return tuple(ensure_parsed(x509.load_der_x509_certificate(der)) for der in encoded_chain)
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("the client certificate cannot be parsed") from None
 
 

@@ -16,7 +16,7 @@ from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
 
 from strongroom_node.auth.cert.records import Role
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.web import WebRequestFailed, send_request
 
 SERVERS_MAX: Final = 4
@@ -129,7 +129,7 @@ def parse_ocsp_response(
         ):
             return None
         return _extract_status(response.responses, request, now, query.max_age)
-    except UNREADABLE:
+    except PARSE_ERRORS:
         return None
 
 
@@ -181,7 +181,7 @@ def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certifica
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, *UNREADABLE):
+    except (InvalidSignature, *PARSE_ERRORS):
         return False
     return True
 

@@ -9,7 +9,7 @@ from cryptography import x509
 
 from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial, normalize_distinguished_name
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
@@ -156,7 +156,7 @@ def parse_crl(data: bytes, url: str, ca_certificates: list[x509.Certificate]) ->
             this_update=crl.last_update_utc.timestamp(),
             is_unverified=not issuers,
         )
-    except UNREADABLE as error:
+    except PARSE_ERRORS as error:
         raise BadRequest(f"failed to parse CRL: {str(error)[:200]}") from None
 
 

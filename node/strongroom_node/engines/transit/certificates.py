@@ -13,7 +13,7 @@ from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import KEYS, TransitEngine, load_version_record, put_version
 from strongroom_node.engines.transit.key_types import KeyFamily, KeyType
 from strongroom_node.engines.transit.record import TransitKey
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, encode_pem
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, encode_pem
 from strongroom_node.sdk.crypto.keys import load_subject_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
@@ -78,7 +78,7 @@ def _parse_template(text: str) -> x509.CertificateSigningRequest | None:
         raise BadRequest(f"the csr is larger than {TEXT_BYTES_MAX} bytes")
     try:
         return x509.load_pem_x509_csr(text.encode())
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("could not decode PEM CSR") from None
 
 
@@ -90,7 +90,7 @@ async def create_csr(engine: TransitEngine, request: Request) -> Response | None
     private = version.require_private_key()
     try:
         text = await engine.system.run_blocking(_build_csr, private, key.key_type, template)
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("could not create the csr: the template has content that cannot be copied") from None
     return Response(data={"name": request.fields["name"], "type": key.type, "csr": text})
 
@@ -101,7 +101,7 @@ def parse_chain(text: str) -> list[x509.Certificate]:
         raise BadRequest(f"the certificate chain is larger than {TEXT_BYTES_MAX} bytes")
     try:
         chain = x509.load_pem_x509_certificates(text.encode())
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("the certificate chain contains no PEM certificate, or one that cannot be parsed") from None
     if len(chain) > CHAIN_LENGTH_MAX:
         raise BadRequest(f"the certificate chain has more than {CHAIN_LENGTH_MAX} certificates")
@@ -117,7 +117,7 @@ def validate_chain(chain: list[x509.Certificate], stored: VersionRecord) -> tupl
         raise BadRequest(f"{error_prefix}certificate in the last element is not a valid CA certificate")
     try:
         leaf = encode_public_der(cast("PublicKey", load_subject_key(chain[0])))
-    except UNREADABLE:
+    except PARSE_ERRORS:
         leaf = b""
     if leaf != stored.public:
         raise BadRequest(f"{error_prefix}leaf certificate public key does not match the selected key version")
@@ -127,7 +127,7 @@ def validate_chain(chain: list[x509.Certificate], stored: VersionRecord) -> tupl
 def _is_ca(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (x509.ExtensionNotFound, *UNREADABLE):
+    except (x509.ExtensionNotFound, *PARSE_ERRORS):
         return False
 
 

@@ -12,7 +12,7 @@ from strongroom_node.engines.transit.backup import store_restored_key
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import HMAC_KEY_BYTES_MIN, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.record import COUNTER_KDF, HKDF
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import BadRequest
 
 _CONVERGENT_VERSION: Final = 3
@@ -52,7 +52,7 @@ def _convert_material(key_type: KeyType, exported: str) -> dict[str, Any]:
         return {"key": exported}
     try:
         key = load_pem_private_key(exported.encode(), None, unsafe_skip_rsa_key_validation=True)  # `gojson` validates
-    except UNREADABLE:
+    except PARSE_ERRORS:
         key = None
     if isinstance(key, ec.EllipticCurvePrivateKey):
         point = key.public_key().public_numbers()

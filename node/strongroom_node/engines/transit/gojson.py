@@ -40,7 +40,7 @@ from strongroom_node.engines.transit.record import (
     TransitKey,
 )
 from strongroom_node.engines.transit.wrapping import check_key_type
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, check_rsa_numbers
 from strongroom_node.sdk.crypto.mldsa import PRIVATE_KEY_CLASSES, PUBLIC_KEY_CLASSES
 from strongroom_node.sdk.errors import BadRequest
@@ -94,7 +94,7 @@ POLICY_FIELDS: Final = frozenset(
     | {"exportable", "allow_plaintext_backup", "deletion_allowed", "soft_deleted", "backup_info", "restore_info"}
 )
 """The fields of a version and of a policy that `parse_policy` accounts for."""
-_PARSE_ERRORS: Final = (*UNREADABLE, LookupError, AttributeError, ArithmeticError, RecursionError)
+_DECODE_ERRORS: Final = (*PARSE_ERRORS, LookupError, AttributeError, ArithmeticError, RecursionError)
 """Errors raised by a malformed document or by invalid key components."""
 
 _CONVERGENT_VERSION: Final = 3
@@ -213,13 +213,13 @@ def decode_backup(text: bytes) -> tuple[str, TransitKey, list[VersionRecord]]:
         return parse_policy(document["policy"], document["archived_keys"]["keys"])
     except BadRequest:
         raise
-    except _PARSE_ERRORS as error:
+    except _DECODE_ERRORS as error:
         # The error's message could contain key material.
         raise BadRequest(f"the backup cannot be read: {type(error).__name__}") from None
 
 
 def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple[str, TransitKey, list[VersionRecord]]:
-    """Parse a key's policy and archive, from a backup or from Vault's storage. May raise any of `_PARSE_ERRORS`."""
+    """Parse a key's policy and archive, from a backup or from Vault's storage. May raise any of `_DECODE_ERRORS`."""
     key_type = _read_type(policy)
     latest, min_available_version = (
         _require_int(policy["latest_version"]),

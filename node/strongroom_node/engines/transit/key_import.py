@@ -36,7 +36,7 @@ from strongroom_node.engines.transit.wrapping import (
     parse_public_key,
     unwrap_key,
 )
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, load_public_key
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, load_public_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.names.validation import is_name, validate_name
@@ -209,7 +209,7 @@ def _read_peer_key(text: str, key_type: KeyType) -> ec.EllipticCurvePublicKey:
         raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:
         peer = load_public_key(text)
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("failed to parse supplied peer public key PEM") from None
     if (
         not isinstance(peer, ec.EllipticCurvePublicKey)

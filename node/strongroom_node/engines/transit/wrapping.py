@@ -27,7 +27,7 @@ from strongroom_node.engines.transit.key_types import (
     KeyFamily,
     KeyType,
 )
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, load_public_key
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, load_public_key
 from strongroom_node.sdk.crypto.keys import check_key_algorithm, load_private_key, validate_private_key
 from strongroom_node.sdk.crypto.mldsa import MLDSAPublicKey, get_parameter_set
 from strongroom_node.sdk.errors import BadRequest
@@ -134,7 +134,7 @@ def parse_key_material(key_type: KeyType, secret: bytes) -> VersionRecord:
         ) from None
     try:
         private = cast("PrivateKey", load_private_key(secret))
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("error importing key: error parsing asymmetric key: not an unencrypted PKCS#8 key") from None
     check_key_type(key_type, private.public_key())
     if isinstance(private, ed25519.Ed25519PrivateKey):
@@ -154,7 +154,7 @@ def parse_public_key(key_type: KeyType, text: str) -> VersionRecord:
         raise BadRequest(f"the public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
     try:
         public = load_public_key(text)
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest("error importing key: error parsing public key: not a public key in PEM") from None
     check_key_type(key_type, public)
     return versions.build_public_key_record(key_type, encode_public_der(cast("rsa.RSAPublicKey", public)))

@@ -114,7 +114,7 @@ def compute_next_start(schedule: SnapshotSchedule, outcome: ScheduleStatus, now:
 class SnapshotObserver(Protocol):
     """The metrics sink for automated snapshots."""
 
-    def record_snapshot_saved(self, name: str, seconds: float, size: int) -> None:
+    def record_snapshot_saved(self, name: str, duration_seconds: float, size: int) -> None:
         """Record a saved snapshot."""
         ...
 
@@ -126,7 +126,7 @@ class SnapshotObserver(Protocol):
         """Record the result of a verification."""
         ...
 
-    def record_snapshots_rotated(self, name: str, seconds: float) -> None:
+    def record_snapshots_rotated(self, name: str, duration_seconds: float) -> None:
         """Record the deletion of a schedule's old snapshots."""
         ...
 

@@ -273,7 +273,7 @@ class SnapshotRestorer:
     def _require_primary_site(self) -> None:
         """Raise WriteFenced if the site was demoted or fenced during the upload: a restore bypasses the barrier."""
         barrier = self._store.barrier
-        barrier.fence.require_open()
+        barrier.fence.require_unfenced()
         if SITE_STATE_KEY in barrier.in_flight.values:
             raise ProposalRejected("the replication state is being changed")
 

@@ -411,10 +411,10 @@ class HTTPConnection(asyncio.Protocol):
 
     # --- limits --------------------------------------------------------------------------------------
 
-    def _set_deadline(self, seconds: float, *, keep_earlier: bool = False) -> None:
-        """Set the deadline `seconds` from now; 0 means none. With `keep_earlier`, an earlier one stays in effect."""
+    def _set_deadline(self, timeout_seconds: float, *, keep_earlier: bool = False) -> None:
+        """Set the deadline `timeout_seconds` from now; 0 means none. With `keep_earlier`, an earlier one stays."""
         now = self._listener.loop.time()
-        deadline = now + seconds if seconds > 0 else 0.0
+        deadline = now + timeout_seconds if timeout_seconds > 0 else 0.0
         if not keep_earlier:
             self.deadline, self.last_active_at = deadline, now
         elif deadline:

@@ -137,8 +137,8 @@ class Listener:
         if self.tls_context is not None and self.settings.tls is not None:
             load_certificates(self.tls_context, self.settings.tls)
 
-    async def drain(self, seconds: float, idle_seconds: float = 0.0) -> None:
-        """Stop accepting and wait up to `seconds` for in-flight requests, then cancel them and close all connections.
+    async def drain(self, timeout_seconds: float, idle_seconds: float = 0.0) -> None:
+        """Stop accepting, wait for in-flight requests until the timeout, then cancel them and close all connections.
 
         Open and pending connections may send one more request within `idle_seconds`. Otherwise a client that has just
         sent one could not know whether it was read. The response carries `Connection: close`.
@@ -151,7 +151,7 @@ class Listener:
         for connection in list(self.connections):
             if not (connection.is_busy or connection.state is states.BODY):
                 connection.close()
-        await self._wait_until_empty(seconds)
+        await self._wait_until_empty(timeout_seconds)
         for connection in list(self.connections):
             connection.cancel_request() if connection.is_busy else connection.transport.abort()
         await self._wait_until_empty(_CANCEL_TIMEOUT_SECONDS)
@@ -173,11 +173,11 @@ class Listener:
         self._acceptor.close()
         return self._acceptor
 
-    async def _wait_until_empty(self, seconds: float) -> None:
+    async def _wait_until_empty(self, timeout_seconds: float) -> None:
         if self.connections or self._has_pending_connections():
             self._drained.clear()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._drained.wait(), seconds)
+                await asyncio.wait_for(self._drained.wait(), timeout_seconds)
 
     def _has_pending_connections(self) -> bool:
         """Return whether any connection is still pending."""

@@ -123,9 +123,9 @@ class WebSocketConnection(asyncio.Protocol):
             event.set()
 
 
-async def _wait_for_event(event: asyncio.Event, seconds: float) -> bool:
-    """Wait up to `seconds` for an event, and return whether it is set."""
+async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> bool:
+    """Wait up to `timeout_seconds` for an event, and return whether it is set."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(timeout_seconds):
             await event.wait()
     return event.is_set()

@@ -18,7 +18,7 @@ from strongroom_node.sdk.deprecation import keep_released_names, renamed_paramet
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 from strongroom_storage.memory_file import expose_as_file
 
-UNREADABLE: Final = (
+PARSE_ERRORS: Final = (
     ValueError,
     TypeError,
     KeyError,  # a TLS feature that the library does not know
@@ -64,7 +64,7 @@ def parse_pem_blocks(text: str) -> list[Block]:
 
 
 def ensure_parsed(certificate: x509.Certificate) -> x509.Certificate:
-    """Force the lazy parsing of a certificate's names and extensions, and return it. Raises UNREADABLE."""
+    """Force the lazy parsing of a certificate's names and extensions, and return it. Raises PARSE_ERRORS."""
     _ = certificate.subject, certificate.issuer, certificate.extensions
     return certificate
 
@@ -76,7 +76,7 @@ def read_certificates(text: str) -> tuple[x509.Certificate, ...]:
             ensure_parsed(certificate)
             for certificate in x509.load_pem_x509_certificates(text.encode("ascii", "replace"))
         )
-    except UNREADABLE as error:
+    except PARSE_ERRORS as error:
         raise ValueError("no certificate in PEM format could be parsed") from error
 
 
@@ -87,7 +87,7 @@ def check_pem_keys(text: str) -> None:
 
 
 def load_public_key(text: str) -> PublicKeyTypes:
-    """Load the first public key of untrusted PEM. Raises UNREADABLE.
+    """Load the first public key of untrusted PEM. Raises PARSE_ERRORS.
 
     Header lines and other blocks are skipped, because stored configurations may have them.
     """
@@ -106,7 +106,7 @@ def read_public_key(text: str) -> PublicKeyTypes:
         if "BEGIN CERTIFICATE" in text:
             return load_subject_key(x509.load_pem_x509_certificate(text.encode("ascii", "replace")))
         return load_public_key(text)
-    except UNREADABLE as error:
+    except PARSE_ERRORS as error:
         raise ValueError("no key in PEM format could be parsed") from error
 
 
@@ -181,6 +181,7 @@ def _reject_password() -> str:
 
 keep_released_names(
     __name__,
+    UNREADABLE="PARSE_ERRORS",
     trust="trust_certificates",
     readable="ensure_parsed",
     is_authority="is_ca_certificate",

@@ -61,7 +61,7 @@ def is_pss_only(der: bytes) -> bool:
 
 
 def load_subject_key(signed: x509.Certificate | x509.CertificateSigningRequest) -> CertificatePublicKeyTypes:
-    """Return the public key of an untrusted certificate or CSR. Raises one of `certificates.UNREADABLE`."""
+    """Return the public key of an untrusted certificate or CSR. Raises one of `certificates.PARSE_ERRORS`."""
     algorithm = signed.public_key_algorithm_oid  # type: ignore[union-attr]  # the stub of a CSR lacks it
     if algorithm not in _SIGNING_ALGORITHMS:
         raise ValueError(f"unknown key type {algorithm.dotted_string[:64]}: it is not a supported signature algorithm")
@@ -69,7 +69,7 @@ def load_subject_key(signed: x509.Certificate | x509.CertificateSigningRequest) 
 
 
 def load_private_key(der: bytes) -> PrivateKeyTypes:
-    """Load an untrusted private key. Raises one of `certificates.UNREADABLE`.
+    """Load an untrusted private key. Raises one of `certificates.PARSE_ERRORS`.
 
     The key is not validated: call `validate_private_key` before using or storing it.
     """

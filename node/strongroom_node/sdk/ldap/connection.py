@@ -159,16 +159,18 @@ class _MessageProtocol(asyncio.Protocol):
 class Connection:
     """An open connection. Close it after a failure, or a late response would be mistaken for the next one."""
 
-    def __init__(self, transport: Any, wire: _MessageProtocol, seconds: float) -> None:
-        """Wrap a transport and its protocol, `wire`. `seconds` is the timeout of each response; 0 means no timeout."""
+    @renamed_parameters(seconds="timeout_seconds")
+    def __init__(self, transport: Any, wire: _MessageProtocol, timeout_seconds: float) -> None:
+        """Wrap a transport and its protocol, `wire`. The timeout applies to each response; 0 means none."""
         self._transport = transport
         self._protocol = wire
-        self._timeout_seconds = seconds
+        self._timeout_seconds = timeout_seconds
         self._message_id = 0
 
     @classmethod
+    @renamed_parameters(seconds="timeout_seconds")
     async def open(
-        cls, host: str, port: int, tls: ssl.SSLContext | None, seconds: float, *, starts_tls: bool = False
+        cls, host: str, port: int, tls: ssl.SSLContext | None, timeout_seconds: float, *, starts_tls: bool = False
     ) -> "Connection":
         """Connect, optionally with TLS or StartTLS. Raises OSError or DirectoryFailed."""
         loop = asyncio.get_running_loop()
@@ -176,7 +178,7 @@ class Connection:
         transport, protocol = await loop.create_connection(
             _MessageProtocol, host, port, ssl=None if starts_tls else tls, server_hostname=server_hostname
         )
-        connection = cls(transport, protocol, seconds)
+        connection = cls(transport, protocol, timeout_seconds)
         if tls is None or not starts_tls:
             return connection
         try:

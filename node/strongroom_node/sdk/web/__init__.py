@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.crypto.certificates import trust_certificates
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed, WebResponse
 
@@ -85,6 +85,7 @@ class WebClient:
         self._pool: ClientSession | None = None
         self._in_flight = 0
 
+    @renamed_parameters(seconds="timeout_seconds")
     async def send_request(
         self,
         method: str,
@@ -95,7 +96,7 @@ class WebClient:
         body: bytes | None = None,
         tls: ssl.SSLContext | None = None,
         server_name: str | None = None,
-        seconds: float = RESPONSE_TIMEOUT_SECONDS,
+        timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
         bytes_max: int = RESPONSE_BYTES_MAX,
         unix_socket: str = "",
     ) -> WebResponse:
@@ -105,7 +106,7 @@ class WebClient:
         or be `https` and public, so that an outsider cannot reach the internal network through this node. With
         `unix_socket`, the request goes to that socket instead of the URL's host.
 
-        Raises WebRequestFailed if there is no response, or if it exceeds the timeout `seconds` or `bytes_max`.
+        Raises WebRequestFailed if there is no response, or if it exceeds `timeout_seconds` or `bytes_max`.
         """
         server = CURRENT_NAMESPACE_ID.get(), url.split("/")[2] if "://" in url else ""
         if _in_flight_by_server[server] >= CONCURRENT_REQUESTS_MAX:
@@ -128,7 +129,7 @@ class WebClient:
                 body,
                 tls,
                 server_name=server_name,
-                seconds=seconds,
+                timeout_seconds=timeout_seconds,
                 bytes_max=bytes_max,
                 unix_socket=unix_socket,
                 pool=self._pool,

@@ -14,6 +14,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
+from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
     WebDisconnected,
@@ -80,6 +81,7 @@ def open_pooled_session() -> aiohttp.ClientSession:
     return open_session(aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS))
 
 
+@renamed_parameters(seconds="timeout_seconds")
 async def exchange(
     method: str,
     url: str,
@@ -89,7 +91,7 @@ async def exchange(
     tls: ssl.SSLContext | None,
     *,
     server_name: str | None,
-    seconds: float,
+    timeout_seconds: float,
     bytes_max: int,
     unix_socket: str = "",
     pool: aiohttp.ClientSession | None = None,
@@ -100,7 +102,7 @@ async def exchange(
     """
     try:
         proxy = None if unix_socket else select_proxy(url, getproxies_environment())
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(timeout_seconds):
             connector = (
                 aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)
             )
@@ -119,7 +121,7 @@ async def exchange(
             ):
                 return await _read_response(response, bytes_max)
     except TimeoutError:
-        raise WebRequestFailed(f"no response within {seconds:.0f} seconds") from None
+        raise WebRequestFailed(f"no response within {timeout_seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
         reason = _describe_error(error)
         raise (WebDisconnected if reason == _CONNECTION_CLOSED_REASON else WebRequestFailed)(reason) from None

@@ -92,7 +92,7 @@ class TransitClient:
             body=None if body is None else msgspec.json.encode(body),
             tls=settings.tls,
             server_name=settings.tls_server_name,
-            seconds=CALL_TIMEOUT_SECONDS,
+            timeout_seconds=CALL_TIMEOUT_SECONDS,
             bytes_max=self._bytes_max,
         )
 

@@ -137,12 +137,12 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 # --- callers
 
 
-async def _load_callers(usage: UsageQuery, query: Query, seconds: float) -> dict[Owner, Total] | None:
+async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) -> dict[Owner, Total] | None:
     """Return the permitted requests by owner, or None if they are not known or may not be shown."""
     if not usage.engine.components.usage.process_counters.is_enabled:
         usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
         return None
-    await usage.start(seconds)
+    await usage.start(period_seconds)
     if not usage.paths.is_supplied_path_visible(query.path):  # the requests would reveal that something exists there
         usage.warnings.append("Requests are not shown, because the token may neither read this path nor list it.")
         return None

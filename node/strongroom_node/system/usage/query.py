@@ -67,16 +67,16 @@ class UsageQuery:
         self.counting_since = 0
         """The time since which all nodes have counted this namespace's requests; 0 if some have not started."""
 
-    async def start(self, seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
-        """Flush the counters of all nodes, and select the last `seconds`. Raises BadRequest."""
+    async def start(self, period_seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
+        """Flush the counters of all nodes, and select the last `period_seconds`. Raises BadRequest."""
         usage = self.engine.components.usage
         if not usage.process_counters.is_enabled or usage.process_counters.flush_cluster is None:
             raise BadRequest("requests are not counted, because the server has disable_usage_tracking = true")
-        if not 0 < seconds <= seconds_max:
+        if not 0 < period_seconds <= seconds_max:
             raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
         coverage = await usage.process_counters.flush_cluster()
         self.counting_since = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
-        self.since = self.engine.components.now() - seconds
+        self.since = self.engine.components.now() - period_seconds
         if not self.counting_since:
             self.warnings.append("Counting has not started on all nodes, so requests may be missing.")
         elif self.counting_since > self.since:

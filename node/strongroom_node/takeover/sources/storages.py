@@ -62,7 +62,7 @@ def _read_postgresql(settings: Mapping[str, Any], _environ: Mapping[str, str], r
     connection = runner.run(postgresql.connect(address, address.servers[0], "strongroom takeover"))
 
     def query(statement: str) -> Any:
-        return runner.run(connection.query(statement, seconds=_QUERY_TIMEOUT_SECONDS))
+        return runner.run(connection.query(statement, timeout_seconds=_QUERY_TIMEOUT_SECONDS))
 
     try:
         query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
@@ -99,7 +99,7 @@ def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner
         while True:
             page_clause = f"WHERE vault_key > X'{last_key.hex()}' ORDER BY vault_key LIMIT {_PAGE_ROWS}"
             select = f"SELECT vault_key, vault_value FROM {table} {page_clause}"  # noqa: S608 -- quoted
-            if not (rows := runner.run(connection.query(select, seconds=_QUERY_TIMEOUT_SECONDS))):
+            if not (rows := runner.run(connection.query(select, timeout_seconds=_QUERY_TIMEOUT_SECONDS))):
                 return
             yield from ((key, value or b"") for key, value in rows)
             last_key = rows[-1][0]

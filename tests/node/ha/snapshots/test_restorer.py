@@ -390,7 +390,7 @@ async def test_last_change_before_a_restore_is_not_served_from_a_cache(tmp_path)
 
 
 async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in_flight():
-    barrier = SimpleNamespace(fence=SimpleNamespace(require_open=list), in_flight=SimpleNamespace(values={}))
+    barrier = SimpleNamespace(fence=SimpleNamespace(require_unfenced=list), in_flight=SimpleNamespace(values={}))
     restorer = restoring.SnapshotRestorer(SimpleNamespace(barrier=barrier), None, SimpleNamespace(), None, str)
     barrier.in_flight.values[restoring.SITE_STATE_KEY] = b""
     try:

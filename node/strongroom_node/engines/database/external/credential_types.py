@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from strongroom_node.engines.database.usernames import FIELDS
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, is_ca_certificate, parse_pem_blocks, read_certificates
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, is_ca_certificate, parse_pem_blocks, read_certificates
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
@@ -140,7 +140,7 @@ def _load_ca(settings: Mapping[str, str]) -> tuple[x509.Certificate, PrivateKey]
         key = load_private_key(blocks[0].der)
         validate_private_key(key)
         is_pair = key.public_key() == certificate.public_key()
-    except (*UNREADABLE, IndexError):
+    except (*PARSE_ERRORS, IndexError):
         raise BadRequest("ca_cert and ca_private_key must be a certificate and its key, in PEM") from None
     if not (is_pair and isinstance(key, PrivateKey)):
         raise BadRequest("ca_private_key must be the RSA, EC or Ed25519 key of ca_cert")

@@ -19,7 +19,7 @@ from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import may_connect
 from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
 from strongroom_node.sdk.concurrency.loading import load
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, ensure_parsed
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 
@@ -272,7 +272,7 @@ def _is_challenge_certificate(der: bytes, name: str, proof: ChallengeProof) -> b
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         acme_extension = extensions.get_extension_for_oid(_ACME_IDENTIFIER_OID)
         digest = bytes(asn1.decode_der(asn1.TLV, acme_extension.value.value).data)
-    except (x509.ExtensionNotFound, *UNREADABLE):
+    except (x509.ExtensionNotFound, *PARSE_ERRORS):
         return False
     is_digest_correct = digest == hashlib.sha256(proof.key_authorization.encode()).digest()
     return is_digest_correct and acme_extension.critical and [str(san.value).lower() for san in names] == [name.lower()]

@@ -23,7 +23,7 @@ from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -39,7 +39,7 @@ async def revoke(call: ACMERequest) -> Response:
         raise ACMEProblem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
     try:
         certificate = ParsedCertificate(decode_base64url(str(call.data.get("certificate", ""))))
-    except (*UNREADABLE, Base64Invalid):
+    except (*PARSE_ERRORS, Base64Invalid):
         raise ACMEProblem("malformed", "certificate cannot be parsed") from None
     match = find_stored_certificate(call.engine, certificate.serial_number)
     if match is None or match[0].der != certificate.der:

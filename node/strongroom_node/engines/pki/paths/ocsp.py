@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.ocsp_response import encode_response_data, encode_successful_response
 from strongroom_node.engines.pki.x509.serials import format_serial_key
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.durations import parse_duration
@@ -88,7 +88,7 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
         ocsp_request = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
         nonce = _read_nonce(ocsp_request)
         issuer = _find_issuer(engine, ocsp_request)
-    except (*UNREADABLE, NotImplementedError):
+    except (*PARSE_ERRORS, NotImplementedError):
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     if issuer is None or ocsp_request.serial_number < 0:  # the library cannot encode a negative serial number
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative

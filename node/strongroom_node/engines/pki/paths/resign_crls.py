@@ -20,7 +20,7 @@ from strongroom_node.engines.pki.x509.der import encode_signed, get_member, repl
 from strongroom_node.engines.pki.x509.serials import format_serial, parse_serial
 from strongroom_node.engines.pki.x509.signer import to_datetime
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, encode_pem, parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Field, Int, StringList, Text
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
@@ -62,7 +62,7 @@ def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries
             crl = x509.load_der_x509_crl(block.der)
             is_signed_by_issuer = crl.is_signature_valid(issuer.public_key())
             entries = list(crl)
-        except UNREADABLE:
+        except PARSE_ERRORS:
             raise BadRequest(f"failed decoding crl {number}: it is not a single PEM block with a CRL") from None
         if not is_signed_by_issuer:
             raise BadRequest(f"CRL index: {number} was not signed by requested issuer")

@@ -132,10 +132,10 @@ async def start_tidy(engine: PKIEngine, options: TidyOptions) -> None:
     await tx.commit()
 
 
-async def continue_tidy(engine: PKIEngine, seconds: float) -> None:
-    """Continue the running tidy operation for up to `seconds`, or until it finishes."""
+async def continue_tidy(engine: PKIEngine, budget_seconds: float) -> None:
+    """Continue the running tidy operation for up to `budget_seconds`, or until it finishes."""
     clock = asyncio.get_running_loop().time
-    deadline = clock() + seconds
+    deadline = clock() + budget_seconds
     while load_tidy_status(engine).state == _RUNNING and clock() < deadline:
         expired = _find_expired_issuers(engine.view, load_tidy_status(engine).options, engine.now())
         signature_checks = await precompute_chain_signatures(engine, {}, expired) if expired else {}

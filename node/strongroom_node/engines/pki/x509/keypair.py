@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, Block, encode_pem
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, Block, encode_pem
 from strongroom_node.sdk.crypto.keys import PRIVATE_KEY_BYTES_MAX, is_pss_only, load_private_key, validate_private_key
 from strongroom_node.sdk.crypto.mldsa import (
     PRIVATE_KEY_CLASSES,
@@ -188,7 +188,7 @@ def parse_private_key(block: Block) -> PrivateKey:
     """Parse a request's private key and check its type and size, without validating it. Raises BadRequest."""
     try:
         key = load_private_key(block.der)
-    except UNREADABLE:
+    except PARSE_ERRORS:
         raise BadRequest(
             "the private key cannot be read; it must be an RSA, EC, Ed25519 or ML-DSA key of at most "
             f"{PRIVATE_KEY_BYTES_MAX} bytes, in PKCS#8, PKCS#1 or SEC 1 without a password. "

@@ -60,7 +60,7 @@ async def _call_api(
     url = f"https://{settings.api_hostname}{path}"
     return require_success(
         await environment.send_request(
-            "POST", url, headers=headers, body=body.encode(), seconds=CONFIRM_TIMEOUT_SECONDS
+            "POST", url, headers=headers, body=body.encode(), timeout_seconds=CONFIRM_TIMEOUT_SECONDS
         )
     )
 

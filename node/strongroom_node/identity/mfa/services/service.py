@@ -26,7 +26,7 @@ class SendRequest(Protocol):
         *,
         headers: Mapping[str, str] | None = None,
         body: bytes | None = None,
-        seconds: float = ...,
+        timeout_seconds: float = ...,
     ) -> WebResponse:
         """Send the request and return the response. Raise WebRequestFailed if it fails."""
         ...

@@ -23,7 +23,7 @@ from strongroom_client.auth.gcp_identity import CLOUD_PLATFORM_SCOPE, GoogleUnre
 from strongroom_client.errors import CredentialsUnavailable
 from strongroom_node.sdk.cloud.rest import CloudError, ErrorCause, ErrorDetails, RESTClient
 from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
-from strongroom_node.sdk.crypto.certificates import UNREADABLE, parse_pem_blocks
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.web import WebResponse
@@ -137,13 +137,13 @@ def validate_key(key: ServiceAccountKey) -> None:
     """Raise BadRequest unless the private key can sign. Blocks for a few ms, without holding the GIL for long."""
     try:
         validate_private_key(_load_rsa_key(key.private_key))
-    except UNREADABLE:
+    except PARSE_ERRORS:
         message = "invalid credentials: private_key is not an unencrypted RSA key of 2048 to 4096 bits in PEM"
         raise BadRequest(message) from None
 
 
 def _load_rsa_key(pem: str) -> rsa.RSAPrivateKey:
-    """Load a key without validating it. Raises one of `UNREADABLE`."""
+    """Load a key without validating it. Raises one of `PARSE_ERRORS`."""
     blocks = parse_pem_blocks(pem) if len(pem) <= PRIVATE_KEY_CHARACTERS_MAX else []
     key = load_private_key(blocks[0].der) if blocks else None
     if not isinstance(key, rsa.RSAPrivateKey) or key.key_size < RSA_BITS_MIN:

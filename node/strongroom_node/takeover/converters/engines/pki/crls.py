@@ -20,7 +20,7 @@ from strongroom_node.engines.pki.crl_publisher import (
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.records import CRLHead, DeltaCRL
 from strongroom_node.engines.pki.x509.serials import format_serial_key
-from strongroom_node.sdk.crypto.certificates import UNREADABLE
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.takeover.context import SourceMount
 from strongroom_node.takeover.converters.engines.pki.issuers import MIGRATION_LOG
 from strongroom_node.takeover.errors import FormatInvalid
@@ -75,7 +75,7 @@ def _locate_crls(mount: SourceMount, engine: PKIEngine) -> dict[str, tuple[int, 
 def _read_crl(mount: SourceMount, key: str) -> _OldCRL | None:
     """Return a CRL, or None if it is missing or unreadable. The revocations suffice to sign another."""
     if record := mount.get(key):
-        with suppress(FormatInvalid, x509.InvalidVersion, *UNREADABLE):
+        with suppress(FormatInvalid, x509.InvalidVersion, *PARSE_ERRORS):
             der = record.peek()
             crl = x509.load_der_x509_crl(der)
             values = (extension.value for extension in crl.extensions)
