@@ -109,5 +109,5 @@ def test_latency_percentiles_are_computed_in_microseconds():
         (b"HTTP/1.1 204 No Content\r\n\r\n", True),
     ],
 )
-def test_complete_response_is_detected(response, is_complete):
+def test_http_response_is_classified_as_complete_or_partial(response, is_complete):
     assert is_complete_response(response) is is_complete

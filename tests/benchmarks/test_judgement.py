@@ -13,7 +13,7 @@ def build_figures(cpu_us, per_second=1000.0, p99_us=1000.0):
 
 
 @pytest.mark.parametrize("plan", cases.PLANS.values())
-def test_case_round_trips_through_its_non_default_fields(plan):
+def test_benchmark_case_round_trips_through_its_non_default_fields(plan):
     planned = list(plan.cases())
     assert [Case(**case.differences) for case in planned] == planned
     assert len(set(planned)) == len(planned)

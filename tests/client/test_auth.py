@@ -48,7 +48,7 @@ async def test_aws_login_signs_with_keys_from_the_environment_and_never_sends_th
     assert "MARKED" not in repr((body, headers))
 
 
-async def test_a_removed_credential_file_stays_cached_until_a_new_one_appears(scripted, session, tmp_path):
+async def test_secret_id_stays_cached_after_its_file_is_removed_until_a_new_file_appears(scripted, session, tmp_path):
     file = tmp_path / "secret-id"
     scripted.script("auth/approle/login", GRANTED)
     method = auth.approle("r", secret_id_file=file, remove_secret_id_file=True)

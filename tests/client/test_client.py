@@ -112,7 +112,7 @@ async def test_mount_lookup_is_cached_until_the_mount_is_upgraded_to_kv2(scripte
         assert await client.read("team/kv/a") == {"n": 2}
 
 
-async def test_a_watch_does_not_lose_a_change_whose_read_fails(scripted):
+async def test_watch_retries_a_failed_read_of_a_changed_secret(scripted):
     def change(index):
         return respond(body={"data": {"changed": {"kv/data/a": index}, "refused": {}}})
 

@@ -45,7 +45,7 @@ async def test_lease_stays_in_use_during_an_outage_until_it_expires(scripted, se
     assert await task is ReplaceReason.EXPIRED
 
 
-async def test_a_nonrenewable_lease_is_replaced_at_the_threshold(scripted, session, clock, start):
+async def test_nonrenewable_lease_is_replaced_at_the_renewal_threshold(scripted, session, clock, start):
     clock.jitter = 0.5
     task = start(LeaseRenewer(session, "db/1", 100, is_renewable=False, threshold=0.7).run())
     await clock.skip(70)

@@ -73,7 +73,7 @@ async def test_fsyncs_run_off_the_event_loop_during_a_checkpoint(tmp_path: Path,
     await checkpointer.close()
 
 
-def test_newer_checkpoint_is_not_deleted(tmp_path: Path, store) -> None:
+def test_creating_a_checkpoint_deletes_older_checkpoints_but_not_a_newer_one(tmp_path: Path, store) -> None:
     """Another node's snapshot was installed while the store was being copied."""
     backend, _, _ = store
     for index in (7, 50):

@@ -114,7 +114,7 @@ async def commit_batch_of_eight(log: SlowLog, commit: GroupCommit, clock: FakeCl
     await complete_proposal(log, clock, seconds)
 
 
-async def test_staggered_writes_are_gathered_up_to_the_previous_batch_size(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_staggered_writes_are_batched_up_to_the_previous_batch_size(monkeypatch: pytest.MonkeyPatch) -> None:
     log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)
     await commit_batch_of_eight(log, commit, clock)
@@ -130,7 +130,7 @@ async def test_staggered_writes_are_gathered_up_to_the_previous_batch_size(monke
 
 
 @pytest.mark.parametrize(("seconds", "delay"), [(0.003, 0.006), (0.08, group_commit.BATCH_WAIT_SECONDS_MAX)])
-async def test_gathering_delay_is_bounded(monkeypatch: pytest.MonkeyPatch, seconds: float, delay: float) -> None:
+async def test_batching_delay_is_bounded(monkeypatch: pytest.MonkeyPatch, seconds: float, delay: float) -> None:
     """The delay is a multiple of the last commit latency, capped at a few milliseconds in case of one slow sync."""
     log, clock, timers = SlowLog(), FakeClock(1.0), FakeTimers(monkeypatch)
     commit = GroupCommit(log, clock)

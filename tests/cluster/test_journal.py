@@ -350,7 +350,9 @@ def test_failed_write_to_a_new_segment_can_be_retried(tmp_path: Path, disk: Full
     assert read(tmp_path, 1) == [b"z"]
 
 
-def test_empty_segment_is_kept_until_it_is_replaced(tmp_path: Path, disk: FullDisk) -> None:
+def test_empty_segment_preserves_the_last_index_after_a_sync_fails_on_a_full_disk(
+    tmp_path: Path, disk: FullDisk
+) -> None:
     """It records the next index. Without it, the next startup would find a store without a journal."""
     journal = FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
     journal.reset(7)

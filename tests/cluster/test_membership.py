@@ -55,7 +55,7 @@ def test_members_can_be_promoted_readdressed_and_removed() -> None:
             invalid_change()
 
 
-def test_only_single_voter_changes_are_allowed() -> None:
+def test_membership_change_may_add_or_remove_at_most_one_voter() -> None:
     require_single_change(THREE, THREE.without("a"))
     require_single_change(THREE, THREE.with_voter("d"))
     require_single_change(THREE, Members(THREE.voters))

@@ -18,7 +18,7 @@ def build_failed_write(error):
 
 
 @pytest.mark.parametrize("effect", EFFECTS)
-async def test_request_with_a_side_effect_is_not_retried_after_a_write_that_it_read_fails(effect):
+async def test_request_with_a_side_effect_has_an_unknown_outcome_if_it_read_an_in_flight_write_that_fails(effect):
     writes = RequestWrites(last_seen_write=build_failed_write(NotActive("standby")), **effect)
     assert not writes.has_no_effect
     with pytest.raises(CommitUnknown):
@@ -26,7 +26,7 @@ async def test_request_with_a_side_effect_is_not_retried_after_a_write_that_it_r
 
 
 @pytest.mark.parametrize(("error", "expected"), [(CommitUnknown, NotActive), (LogFull, LogFull)])
-async def test_request_without_a_side_effect_fails_if_a_write_that_it_read_fails(error, expected):
+async def test_request_without_a_side_effect_fails_if_it_read_an_in_flight_write_that_fails(error, expected):
     writes = RequestWrites(last_seen_write=build_failed_write(error("failed")))
     with pytest.raises(NotActive, match="not committed"):
         writes.record_visible_writes(WriteFuture())

@@ -238,7 +238,7 @@ def test_larger_rsa_keys_interoperate(sides: tuple[Side, Side], kind: str) -> No
     assert one.post("decrypt/k", ciphertext=text)["plaintext"] == INPUT
 
 
-def test_minimum_and_trimmed_versions_interoperate(sides: tuple[Side, Side]) -> None:
+def test_key_backups_with_a_min_decryption_version_or_trimmed_versions_interoperate(sides: tuple[Side, Side]) -> None:
     one, two = sides
     one.post("keys/k", auto_rotate_period="24h", **OPEN)
     texts = []

@@ -12,14 +12,14 @@ from support.suites.event_suite import check_events
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
 
 
-async def test_subscribers_resume_under_500_writes_per_second(tmp_path):
+async def test_subscribers_resume_after_a_failover_at_500_writes_per_second(tmp_path):
     with running_cluster(tmp_path, extra="workers = 1") as cluster:
         achieved_rate = await check_events(cluster, rate=550, writes=5000)
     if achieved_rate < 500:  # depends on the machine, so it is not a failure
         pytest.skip(f"no event was lost, but this machine reached only {achieved_rate:.0f} writes per second")
 
 
-async def test_subscribers_resume_through_workers(tmp_path):
+async def test_subscribers_resume_through_workers_after_a_failover(tmp_path):
     with running_cluster(tmp_path, binary=write_workers_only_command(tmp_path)) as cluster:
         cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
         await check_events(cluster, rate=100, writes=200)

@@ -71,12 +71,12 @@ async def kill_repeatedly(path: Path, rounds: list[int]) -> None:
 
 
 @pytest.mark.integration
-async def test_acknowledged_writes_survive_four_kills(tmp_path: Path) -> None:
+async def test_acknowledged_writes_survive_four_crashes_with_and_without_power_loss(tmp_path: Path) -> None:
     await kill_repeatedly(tmp_path, [40, 900, 1, 1500])
     assert list_checkpoints(tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-async def test_acknowledged_writes_survive_forty_kills(tmp_path: Path) -> None:
+async def test_acknowledged_writes_survive_forty_crashes_with_and_without_power_loss(tmp_path: Path) -> None:
     await kill_repeatedly(tmp_path, [1 + turn * 977 % 3001 for turn in range(40)])

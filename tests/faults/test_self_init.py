@@ -203,7 +203,7 @@ def test_restored_snapshot_replaces_the_initial_state_and_the_stanzas_do_not_run
 
 
 @pytest.mark.slow
-def test_failed_request_stops_the_founder_and_a_corrected_stanza_succeeds(cluster):
+def test_failed_initialize_request_stops_the_founder_and_a_corrected_stanza_succeeds(cluster):
     founder, *others = cluster
     start_together(cluster, others)
     stanzas = founder.extra

@@ -109,13 +109,13 @@ def kill_repeatedly(folder: Path, turns: list[int]) -> None:
         assert not acknowledged - read_all_secrets(server, token).keys()
 
 
-def test_acknowledged_writes_survive_two_server_kills(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_two_server_crashes(tmp_path: Path) -> None:
     kill_repeatedly(tmp_path, [60, 200])
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_acknowledged_writes_survive_many_server_kills(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_many_server_crashes(tmp_path: Path) -> None:
     kill_repeatedly(tmp_path, [1, 30, 300, 1000, 7, 500, 90, 700])
 
 

@@ -467,7 +467,7 @@ def test_restore_is_atomic_when_the_leader_is_killed(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_restore_is_atomic_at_many_kill_times(tmp_path: Path) -> None:
+def test_restore_is_atomic_when_the_leader_is_killed_after_each_of_many_delays(tmp_path: Path) -> None:
     kill_during_restore(
         tmp_path / "kill", [0.0, 0.02, 0.04, 0.06, 0.08, 0.1, 0.12, 0.14, 0.16, 0.2, 0.25, 0.3, 0.5, 0.8]
     )

@@ -47,7 +47,7 @@ def list_passing(consul, name, tag):
     return [entry["Service"] for entry in consul.call("GET", f"health/service/{name}?passing&tag={tag}")[1]]
 
 
-async def test_registration_works_over_a_unix_socket_with_a_token_file(consul, name, tmp_path):
+async def test_service_registration_works_over_a_unix_socket_with_a_token_file(consul, name, tmp_path):
     rules = f'service "{name}" {{ policy = "write" }}'
     assert consul.call("PUT", "acl/policy", {"Name": name, "Rules": rules})[0] == 200
     token_file = tmp_path / "token"

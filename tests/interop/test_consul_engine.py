@@ -118,7 +118,7 @@ async def test_a_deleted_token_counts_as_revoked_only_while_the_management_token
     await revoke_all(node)
 
 
-async def test_the_engine_bootstraps_acls_once_and_keeps_that_token(node, consul):
+async def test_engine_bootstraps_acls_once_and_stores_the_bootstrap_token(node, consul):
     assert "failed to bootstrap" in str(
         await node.expect_error("update", "consul/config/access", "root", {"address": consul.address})
     )

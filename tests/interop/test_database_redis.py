@@ -78,7 +78,7 @@ async def test_acl_rule_cannot_remove_the_password(node, redis):
         await redis.execute("GET", "any", username=account["username"], password="other")
 
 
-async def test_caller_name_is_literal_in_an_acl_key_pattern(node, redis):
+async def test_wildcard_in_the_callers_display_name_is_literal_in_an_acl_key_pattern(node, redis):
     await node.request("update", "database/config/cache", username_template="{{ .DisplayName }}")
     await write_role(node, '["~{{name}}:*", "+get"]')
     await mount_scripted(node, "s")

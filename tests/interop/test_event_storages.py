@@ -8,6 +8,6 @@ pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("name", DATABASES)
-async def test_subscribers_resume_on_database_storage(name, tmp_path):
+async def test_subscribers_resume_after_a_failover_on_database_storage(name, tmp_path):
     with running_database(name) as database, running_database_cluster(tmp_path, database.url) as cluster:
         await check_events(cluster, rate=100, writes=200)

@@ -71,12 +71,12 @@ async def node(hsm):
 
 
 class TestSoftHSM(ExternalKeySuite):
-    async def test_wrong_pin_is_not_stored(self, node, hsm):
+    async def test_config_with_a_wrong_pkcs11_pin_is_rejected_and_not_stored(self, node, hsm):
         error = await node.expect_error("update", CONFIG, "root", hsm.config | hsm.wrong_credentials)
         assert "PinIncorrect" in str(error)
         assert "not found" in str(await node.expect_error("read", CONFIG))
 
-    async def test_token_is_selected_by_slot_and_serial_and_key_by_id(self, node, hsm):
+    async def test_pkcs11_token_is_selected_by_slot_and_serial_and_key_by_id(self, node, hsm):
         token = pkcs11.lib(hsm.softhsm.library).get_token(token_label="seal")
         hsm.config |= {"token_label": "", "slot": token.slot.slot_id, "serial": token.serial.decode()}
         await register(node, hsm, "p256")
@@ -163,7 +163,7 @@ def hanging_cluster(hsm, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["hang", "fail"], ids=["in-a-call", "in-finalize"])
-def test_hung_library_blocks_neither_other_requests_nor_shutdown(hanging_cluster, tmp_path, fault):
+def test_hung_pkcs11_library_blocks_neither_other_requests_nor_shutdown(hanging_cluster, tmp_path, fault):
     cluster, node = hanging_cluster, hanging_cluster.leader()
 
     def sign():

@@ -15,7 +15,7 @@ class TestVault(ImportSuite):
         with running_api(find_program("vault", "vault")) as api:
             yield api
 
-    def test_types_that_only_vault_has_are_copied_or_reported(self, source, target, tmp_path):
+    def test_engine_and_auth_types_that_only_vault_has_are_copied_or_reported(self, source, target, tmp_path):
         for method in ("github", "ldap", "okta", "radius"):
             source.post(f"sys/auth/{method}", type=method)
         source.post("auth/ldap/config", url="ldap://127.0.0.1:1", binddn="cn=x", bindpass=MARKED, userdn="ou=people")

@@ -84,7 +84,7 @@ def mount(strongroom, cluster, namespace):
     return Mount(strongroom, cluster, namespace)
 
 
-def test_only_a_bound_account_with_a_genuine_token_logs_in(either_mount, cluster, namespace):
+def test_only_a_bound_service_account_with_a_validly_signed_jwt_logs_in(either_mount, cluster, namespace):
     jwt = cluster.create_account(namespace, "web")
     status, login = either_mount.log_in(jwt)
     uid = cluster.call("GET", f"/api/v1/namespaces/{namespace}/serviceaccounts/web")[1]["metadata"]["uid"]
@@ -142,7 +142,7 @@ def test_a_token_is_renewed_while_the_api_server_hangs(either_mount, cluster, na
         cluster.process.send_signal(signal.SIGCONT)
 
 
-def test_a_deleted_account_cannot_renew(mount, cluster, namespace):
+def test_token_of_a_deleted_service_account_cannot_be_renewed(mount, cluster, namespace):
     cluster.grant(namespace, "reviewer", "get", "serviceaccounts")
     login = mount.log_in(cluster.create_account(namespace, "web"))[1]
     assert mount.renew(login) == 200
@@ -167,7 +167,7 @@ def test_namespace_selector_error_names_the_missing_permission(mount, cluster, n
 
 
 @pytest.mark.parametrize("labels", [{}, {"app": "vault"}])
-async def test_registration_labels_its_pod(cluster, namespace, tmp_path, labels):
+async def test_service_registration_sets_the_labels_of_its_pod(cluster, namespace, tmp_path, labels):
     (tmp_path / "token").write_text(cluster.create_account(namespace, "vault"))
     (tmp_path / "ca.crt").write_text(cluster.ca_pem)
     pods = f"/api/v1/namespaces/{namespace}/pods"

@@ -53,7 +53,7 @@ def find_operation(ours, path, verb):
     return ours.get((path, verb)) or (ours.get((parent + "/{}", verb)) if is_spelled_out else None)
 
 
-def test_every_field_of_vault_is_declared():
+def test_every_request_field_in_vaults_openapi_is_declared_or_a_listed_exception():
     with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault", "vault")) as vault, running_dev() as strongroom:
         theirs, ours = read_operations(vault), read_operations(strongroom)
     missing, compared = {}, 0

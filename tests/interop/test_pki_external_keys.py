@@ -73,7 +73,7 @@ async def test_openssl_verifies_certificates_from_every_node_before_and_after_a_
 
 
 @pytest.mark.parametrize("hsm", ["transit"], indirect=True)
-async def test_revocations_during_a_stall_and_an_outage_reach_the_crl_without_a_restart(hsm, cluster, hierarchy):
+async def test_revocations_while_the_hsm_is_hung_or_down_reach_the_crl_without_a_restart(hsm, cluster, hierarchy):
     api = hierarchy.api
     await hierarchy.create_external(hsm, "p256", "p256")
     stalled, stopped = await hierarchy.issue("stalled"), await hierarchy.issue("stopped")

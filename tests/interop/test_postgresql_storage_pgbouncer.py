@@ -43,7 +43,7 @@ def postgres(server: Postgres) -> Iterator[PgBouncer]:
 @pytest.mark.parametrize("mode", ["transaction", "statement"])
 @pytest.mark.parametrize("round_robin", ["0", "1"])
 @pytest.mark.parametrize("backends", [1, 2, 3])
-async def test_a_pooler_that_shares_backends_is_rejected_and_left_unchanged(
+async def test_pgbouncer_without_session_pooling_is_rejected_and_its_connections_keep_their_search_path(
     tmp_path, server, mode, round_robin, backends
 ):
     with running_pgbouncer(server, mode, server_round_robin=round_robin) as pooler:

@@ -50,7 +50,7 @@ def call(client, path, **fields):
 
 @pytest.mark.parametrize(("source_name", "target_name"), [("vault", "strongroom"), ("strongroom", "vault")])
 @pytest.mark.parametrize("kind", sorted(KEYS))
-def test_restored_key_keeps_its_type_and_material(clients, source_name, target_name, kind):
+def test_restored_transit_key_keeps_its_type_and_key_material(clients, source_name, target_name, kind):
     source, target = clients[source_name], clients[target_name]
     name = f"{kind}-of-{source_name}"
     context = {"context": INPUT} if KEYS[kind].get("derived") else {}
@@ -91,7 +91,7 @@ def test_audit_log_of_vault_is_accepted_whichever_record_it_starts_with(clients,
 
 
 @pytest.mark.parametrize("server", ["vault", "strongroom"])
-def test_rejected_backup_and_restore_have_the_status_that_hvac_expects(clients, server):
+def test_rejected_transit_key_backup_and_restore_have_the_status_that_hvac_expects(clients, server):
     client = clients[server]
     call(client, "keys/closed")
     call(client, "keys/exportable", exportable=True)

@@ -123,7 +123,7 @@ async def test_later_of_two_writes_with_the_same_index_wins(vault: Any) -> None:
     assert view.get_checked("k", int) == 3
 
 
-async def test_decoders_do_not_share_objects(vault: Any) -> None:
+async def test_get_checked_does_not_return_an_object_cached_for_another_decoder(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"\x01")
     assert view.get_checked("k", bytes) == b"\x01"
@@ -221,7 +221,7 @@ async def test_size_of_returns_the_plaintext_length(vault: Any) -> None:
     assert [view.size_of(path) for path in ("none", "some", "absent")] == [0, 5, -1]
 
 
-async def test_forget_evicts_a_decoded_value(vault: Any) -> None:
+async def test_evict_removes_a_decoded_value_from_the_cache(vault: Any) -> None:
     view, decoded = vault.barrier.view("a/"), []
     with view.transaction() as tx:
         tx.put("some", b"1")

@@ -109,7 +109,7 @@ def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, 
     assert api.read("sys/audit") == {}
 
 
-def test_a_namespace_is_created_limited_locked_and_deleted(admin, clouds):
+def test_namespace_is_created_gets_a_quota_and_is_locked_and_deleted(admin, clouds):
     api, page, parent = clouds[0], admin.page, unique("shop")
     api.write(f"sys/namespaces/{parent}", custom_metadata={"owner": HOSTILE})
     admin.go("sys/namespaces/")

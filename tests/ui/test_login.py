@@ -262,7 +262,7 @@ def test_login_opens_the_namespace_of_the_token_and_an_unknown_namespace_is_repo
     tab.expect_text("staff")
 
 
-def test_the_provider_of_a_namespace_logs_its_users_in(open_tab, api, tenant):
+def test_user_logs_in_through_the_oidc_provider_of_a_namespace(open_tab, api, tenant):
     target, oidc = f"{api.address}/v1/sys/health", f"{tenant}/identity/oidc"
     api.write(f"{oidc}/client/wiki", redirect_uris=[target], assignments=["allow_all"])
     client = {key: api.read(f"{oidc}/client/wiki")[key] for key in ("client_id", "client_secret")}
@@ -278,7 +278,7 @@ def test_the_provider_of_a_namespace_logs_its_users_in(open_tab, api, tenant):
     assert api.write(path, grant_type="authorization_code", code=code, redirect_uri=target, **client)["id_token"]
 
 
-def test_hold_notice_is_shown_until_the_cluster_is_activated(open_tab, api):
+def test_takeover_hold_notice_is_shown_until_the_cluster_is_activated(open_tab, api):
     tab = open_tab()
     status = api.send("GET", "sys/seal-status")[1] | {"on_hold": True}
     tab.page.route("**/v1/sys/seal-status", lambda route: route.fulfill(json=status))

@@ -10,7 +10,7 @@ METHODS = {"read": "GET", "list": "LIST", "write": "POST", "delete": "DELETE"}
 OWNERS = "sys/leases/owners/"
 
 
-def test_the_suggested_rule_allows_a_denied_request_but_not_its_sibling(tab, api):
+def test_suggested_policy_rule_allows_the_denied_request_but_not_a_sibling_path(tab, api):
     mount, policy = api.mount("kv"), unique("denied")
     base = f'path "{mount}/weak/*" {{ capabilities = ["patch"] }}\n'
     api.write(f"sys/policies/acl/{policy}", policy=base)

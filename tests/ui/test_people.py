@@ -74,7 +74,7 @@ def test_user_changes_their_password_on_the_account_page(tab, api):
     assert api.write(f"auth/userpass/login/{name}", password="new")["auth"]["client_token"]
 
 
-def test_connected_application_starts_an_agent_that_reads_only_its_secret(tab, api, tmp_path):
+def test_agent_configured_by_the_application_wizard_reads_only_its_own_secret(tab, api, tmp_path):
     name, mount, path = unique("app"), api.mount("kv-v2"), 'it\'s "$HOME"'
     for secret in ("it's%20%22$HOME%22", "other"):
         api.write(f"{mount}/data/{secret}", data={"password": "p"})

@@ -42,7 +42,7 @@ def test_intermediate_is_signed_by_another_mount_or_externally_in_a_namespace(ta
     assert api.read(f"{namespace}/issuing/cert/ca")["certificate"] == signed["data"]["certificate"]
 
 
-def test_failed_setup_restores_the_settings_of_the_mount(tab, api):
+def test_failed_ca_creation_restores_the_settings_of_the_mount(tab, api):
     mount = api.mount("pki")
     before = api.read(f"sys/mounts/{mount}/tune"), api.read(f"{mount}/config/urls")
     tab.allow("status of 400")

@@ -194,7 +194,7 @@ def test_unlistable_folder_in_a_namespace_links_to_the_paths_that_the_policies_g
     assert tab.page.locator("main tbody a").all_inner_texts() == ["apps/prod/db"]
 
 
-def test_a_long_folder_loads_in_pages_and_drops_no_keystroke(tab, api):
+def test_large_folder_is_paginated_and_its_filter_drops_no_keystroke(tab, api):
     mount = api.mount("kv-v2")
     api.write_many([f"{mount}/metadata/service-{number:04}" for number in range(2000)], max_versions=1)
     with tab.page.expect_response(f"**/{mount}/metadata/?*") as first:

@@ -15,7 +15,7 @@ from strongroom_storage.errors import StoreCorrupt
 
 @pytest.mark.integration
 @given(st.lists(st.integers(0, 3 * PART_BYTES), max_size=4))
-def test_splitting_into_parts_preserves_the_bytes(sizes):
+def test_snapshot_is_split_into_fixed_size_parts_without_changing_its_bytes(sizes):
     chunks = [bytes([number]) * size for number, size in enumerate(sizes)]
     parts = list(_split_into_parts(iter(chunks)))
     assert b"".join(parts) == b"".join(chunks)

@@ -46,7 +46,7 @@ async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(
 
 
 @pytest.mark.integration
-async def test_leader_without_a_session_reports_no_stall(harness):
+async def test_leader_without_a_database_session_reports_no_stall(harness):
     await harness.start("a")
     leader = await harness.leader()
     assert leader.log.stall_term

@@ -38,7 +38,7 @@ def test_leader_is_woken_to_write_an_entry_that_was_proposed_during_its_sync():
 
 
 @pytest.mark.parametrize("learners", [0, 1])
-def test_sole_voter_is_woken_to_commit_what_it_has_synced(learners):
+def test_sole_voter_is_woken_by_its_journal_sync_to_commit_the_entry(learners):
     leader = PausedCluster(voters=1, learners=learners).leader
     propose(leader)
     assert is_woken_by_sync(leader)

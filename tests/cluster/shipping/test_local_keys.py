@@ -64,7 +64,7 @@ def test_every_core_key_in_the_source_is_classified_as_local_or_replicated():
     assert views == {(view, file) for view, files in MIXED_VIEWS.items() for file in files}
 
 
-def test_merging_keeps_the_last_operation_of_each_shared_key():
+def test_merging_commands_keeps_the_last_operation_of_each_replicated_key():
     first = encode_write([(b"a", b"1"), (b"core/keyring", b"k"), (b"ns/x/core/drill", b"1"), build_request_tag("r", 3)])
     second = encode_write([(b"a", None), (b"b", b"2")])
     assert merge_shared_operations([first, b"", second]) == [(b"a", None), (b"ns/x/core/drill", b"1"), (b"b", b"2")]

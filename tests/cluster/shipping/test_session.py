@@ -27,7 +27,7 @@ def start_session(client_keys=CLIENT):
     return client.derive_client_session(server.key_share, NOW), server.derive_server_session(client.key_share, NOW)
 
 
-def test_each_end_decrypts_the_messages_of_the_other():
+def test_client_and_server_of_a_link_session_decrypt_each_others_messages():
     client, server = start_session()
     request = client.seal(b"secret/name")
     assert server.open(request) == b"secret/name"

@@ -58,7 +58,7 @@ def test_surviving_position_is_before_the_earliest_abandoned_entry_of_a_site():
     assert find_surviving_position("c", [FIRST], [FIRST, FORCED]) is None
 
 
-def test_index_of_another_site_counts_as_applied_unless_it_was_lost_or_is_pending():
+def test_write_of_a_site_is_present_unless_it_was_lost_in_a_promotion_or_is_not_applied_yet():
     history, applied = [FIRST, FORCED, Timeline(3, Position("a", 90), Position("b", 80))], Position("a", 95)
     assert [index for index in (1, 40, 41, 90, 91, 95, 96) if has_write(history, applied, "a", index)] == [
         1,

@@ -10,7 +10,7 @@ from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS, compute_che
     ("silence_seconds", "expected"),
     [(BEAT_INTERVAL_SECONDS, False), (0.1, True), (5 + BEAT_INTERVAL_SECONDS, True), (5.2, False), (30, False)],
 )
-def test_stall_is_tolerated_if_it_lasts_between_two_heartbeats_and_five_seconds(silence_seconds, expected):
+def test_stall_is_tolerated_if_it_lasts_from_two_heartbeat_intervals_to_five_seconds(silence_seconds, expected):
     assert is_tolerated_stall(silence_seconds) is expected
 
 

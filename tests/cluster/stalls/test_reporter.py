@@ -128,7 +128,7 @@ async def test_connection_under_a_retired_ca_stays_closed_until_the_sender_renew
     await wait_until(lambda: receiver.connected == {"a"})
 
 
-async def test_notice_that_arrives_in_parts_is_reassembled(pair):
+async def test_stall_notice_split_across_two_reads_is_reassembled(pair):
     _, receiver = pair
     context = create_tls_context(issue("c"), is_server=False, protocols=[PROTOCOL])
     _, writer = await asyncio.open_connection("127.0.0.1", receiver.connections.port, ssl=context)

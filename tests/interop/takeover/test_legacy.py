@@ -76,7 +76,7 @@ def old_tokens(source):
     return held | {"wrapping": response["wrap_info"]["token"]}
 
 
-def test_old_tokens_keep_their_limits_and_cubbyholes(server, old_tokens):
+def test_old_tokens_keep_their_ttl_limits_num_uses_bound_cidrs_and_cubbyholes(server, old_tokens):
     for kind, hours in {"plain": 9, "limited": 2, "periodic": 1, "role": 1}.items():
         assert is_authorized(server, old_tokens[kind]), kind
         assert renew_for_hours(server, old_tokens[kind]) == hours, kind

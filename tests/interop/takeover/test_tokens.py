@@ -186,7 +186,7 @@ def test_each_token_keeps_its_own_cubbyhole(server, cubbyholes):
         assert server.with_token(token).get("cubbyhole/a/b") == {"number": number}
 
 
-def test_revoked_used_up_and_expired_tokens_fail(server, token_trees):
+def test_tokens_that_are_revoked_expired_or_have_no_remaining_uses_are_rejected(server, token_trees):
     assert retry(lambda: not any(is_valid(server, token) for token in token_trees["dead"]))
 
 

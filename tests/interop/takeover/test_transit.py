@@ -126,7 +126,7 @@ def test_old_ciphertexts_signatures_and_hmacs_work(server, keys):
     run_checks(server, keys["checks"])
 
 
-def test_archived_version_works_only_after_the_minimum_is_lowered(server, keys):
+def test_archived_key_version_works_only_after_min_decryption_version_is_lowered(server, keys):
     assert_identical_reads(server, {"transit/keys/archived": keys["reads"]["transit/keys/archived"]})
     path, body, _ = keys["by_version"][3][1]
     assert server.status("POST", path, **body) == 400

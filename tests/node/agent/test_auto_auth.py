@@ -86,7 +86,7 @@ async def test_after_a_restart_the_error_names_the_option_that_removed_the_secre
             await agent.task
 
 
-async def test_a_used_wrapped_secret_id_warns_once_and_waits_for_a_new_one(app, log):
+async def test_agent_warns_once_about_an_already_unwrapped_secret_id_and_waits_for_a_new_one(app, log):
     path = f"{app.role_path}/secret-id"
 
     def wrap() -> str:

@@ -171,7 +171,7 @@ async def test_certificate_record_is_private_and_replaces_a_symlink_without_foll
     assert (record.lstat().st_mode, target.read_text()) == (0o100600, "untouched")
 
 
-async def test_certificate_and_key_templates_share_a_key_pair_and_templates_with_both_get_their_own(issuer, app, log):
+async def test_separate_certificate_and_key_templates_share_a_key_pair_and_combined_templates_do_not(issuer, app, log):
     bodies = {"cert": "{{ .Cert }}", "key": "{{ .Key }}", "a": BOTH, "b": BOTH}
     for _ in range(2):
         await issuer.run({name: issuer.call(body) for name, body in bodies.items()})

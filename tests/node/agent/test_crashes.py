@@ -31,7 +31,7 @@ def read_version(app, copies) -> str:
     return text[:9]
 
 
-def test_destination_stays_complete_through_thirty_kills_during_writes(app):
+def test_destination_is_never_partially_written_when_the_agent_is_killed_during_writes(app):
     copies, disk, interrupted = 1_000_000, app.directory / "disk", 0
     config = configure(app, copies)
     app.put("a", "MARKED-00")

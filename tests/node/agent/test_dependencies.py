@@ -65,7 +65,7 @@ async def test_revoked_token_and_its_leases_are_replaced(app):
         await agent.wait_for(lambda: app.read("static") == "MARKED-2")
 
 
-async def test_a_lease_is_kept_when_another_secret_changes_and_replaced_at_the_threshold(app):
+async def test_lease_is_reused_when_another_secret_changes_and_replaced_at_the_renewal_threshold(app):
     app.put("a", "1")
     clock = ManualClock(jitter=0.5)
     config = app.configure(
@@ -236,7 +236,7 @@ async def test_database_credentials_are_read_once_renewed_and_replaced_when_revo
         app.root.call("DELETE", f"sys/mounts/{mount}")
 
 
-async def test_login_repeats_only_the_writes_whose_results_expire_with_the_old_token(app):
+async def test_new_login_repeats_only_the_template_writes_whose_results_are_revoked_with_the_old_token(app):
     issue = add_pki(app).replace("pkiCert", "secret")
     app.write(f"sys/policies/acl/{app.name}-child", policy='path "auth/token/create" { capabilities = ["update"] }')
     app.write(app.role_path, token_policies=[app.name, f"{app.name}-child"])

@@ -31,7 +31,7 @@ def create_tenant(dev_server, tmp_path):
 
 
 @pytest.mark.parametrize("block", ["vault", "method"])
-async def test_the_agent_logs_in_renders_and_watches(create_tenant, block):
+async def test_agent_logs_in_renders_and_watches_in_the_configured_namespace(create_tenant, block):
     name, app = create_tenant()
     app.put("a", "first")
     setting = {block: f'namespace = "{name}"'}

@@ -58,7 +58,7 @@ async def test_a_child_that_ignores_the_stop_signal_is_killed_after_thirty_secon
         os.kill(int(app.read("pid")), 0)
 
 
-async def test_restart_policy_never_keeps_the_child_and_signals_are_forwarded(app):
+async def test_child_keeps_running_and_receives_signals_if_restart_on_secret_changes_is_never(app):
     config = configure(app, f"trap 'echo usr1 >> events' USR1; {LOOP}", 'restart_on_secret_changes = "never"')
     clock = ManualClock()
     async with running_agent(config, clock) as agent:

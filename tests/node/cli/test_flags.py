@@ -50,7 +50,7 @@ def test_flags_are_parsed_after_positional_arguments() -> None:
     assert parsed.unparsed == []
 
 
-def test_unknown_flags_after_arguments_are_arguments() -> None:
+def test_unknown_flag_after_a_positional_argument_is_treated_as_positional() -> None:
     parsed = parse("path", "-x=1", "-")
     assert parsed.arguments == ["path", "-x=1", "-"]
     assert parsed.unparsed == ["-x=1"]

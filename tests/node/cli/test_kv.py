@@ -126,7 +126,7 @@ def test_kv_patch_of_a_missing_or_deleted_secret_exits_with_2(
         assert (outcome.code, outcome.err) == (2, f"No value found at secret/{path}/b\n")
 
 
-def test_patch_falls_back_to_reading_and_writing(strongroom, v2: FakeVault) -> None:
+def test_denied_kv_patch_falls_back_to_a_read_and_a_cas_write(strongroom, v2: FakeVault) -> None:
     v2.add_response("PATCH", "secret/data/b", {"errors": ["permission denied"]}, status=403)
     v2.add_response("GET", "secret/data/b", {"data": {"data": {"a": "1", "x": "0"}, "metadata": METADATA}})
     v2.add_response("PUT", "secret/data/b", {"data": METADATA})
@@ -240,7 +240,7 @@ def test_spaces_in_paths_are_preserved(strongroom, vault: FakeVault) -> None:
         assert vault.paths()[-1] == expected_request
 
 
-def test_field_data_prints_the_whole_secret(strongroom, v2: FakeVault) -> None:
+def test_kv_get_with_field_data_prints_all_keys_of_the_secret(strongroom, v2: FakeVault) -> None:
     v2.add_response("GET", "secret/data/b", {"data": {"data": {"k": "v"}, "metadata": METADATA}, "warnings": ["old"]})
     outcome = strongroom("kv", "get", "-field=data", "-format=json", "secret/b")
     assert outcome.out == '{\n  "k": "v"\n}'

@@ -143,7 +143,9 @@ def test_device_login_without_callbackmode_frees_its_port_before_polling(strongr
         ("8200/v1/auth/sso", "https://vault.example:8200/v1/auth/sso/oidc/callback"),
     ],
 )
-def test_direct_login_returns_to_the_mount_at_the_callback_port(strongroom, vault, port, uri) -> None:
+def test_direct_callback_mode_builds_the_redirect_uri_from_the_callback_port_and_the_mount(
+    strongroom, vault, port, uri
+) -> None:
     vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": ""}})
     words = ("callbackmode=direct", "callbackmethod=https", "callbackhost=vault.example", f"callbackport={port}")
     assert uri in strongroom("login", "-method=oidc", *words, VAULT_NAMESPACE="team").err

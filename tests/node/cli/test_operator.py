@@ -382,7 +382,7 @@ def test_duplicate_unseal_share_gets_a_warning(strongroom, vault: FakeVault) -> 
     assert "PUT -H" not in strongroom("operator", "unseal", "-output-curl-string", "a").out.split("sys/unseal")[1]
 
 
-def test_last_share_from_stdin_reports_that_the_node_is_joining(strongroom, vault: FakeVault) -> None:
+def test_unseal_with_the_last_share_from_stdin_reports_that_the_node_is_joining(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "sys/seal-status", {**SEAL, "progress": 1})
     vault.add_response("PUT", "sys/unseal", {**SEAL, "progress": 0})
     outcome = strongroom("operator", "unseal", "-", stdin=b"share\n")

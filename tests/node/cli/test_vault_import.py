@@ -115,7 +115,9 @@ def script_policy(server, *texts):
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
-async def test_a_restricted_policy_is_skipped_unless_the_target_enforces_it(strongroom, source, target, policy):
+async def test_policy_with_a_control_group_or_mfa_is_skipped_unless_the_target_enforces_them(
+    strongroom, source, target, policy
+):
     script_policy(source, policy)
     code, text = await strongroom("-yes")
     assert (code, {request.method for request in target.sent_to("sys/policies/acl/p")}) == (0, {"GET"})
@@ -123,7 +125,9 @@ async def test_a_restricted_policy_is_skipped_unless_the_target_enforces_it(stro
 
 
 @pytest.mark.parametrize("policy", RESTRICTED_POLICIES)
-async def test_a_restricted_policy_is_imported_and_only_its_mfa_methods_are_listed(strongroom, source, target, policy):
+async def test_policy_with_a_control_group_or_mfa_is_imported_and_only_its_mfa_methods_are_reported(
+    strongroom, source, target, policy
+):
     target.script("sys/import", respond_with_data(SUPPORT | {"enforced_policy_keys": ["control_group", "mfa_methods"]}))
     script_policy(source, policy)
     listing = r"Cannot be imported:\n +1  the methods in mfa_methods: .* are denied  \[sys/policies/acl/p\]"
@@ -155,7 +159,9 @@ async def test_import_fails_if_the_target_has_a_stale_copy_of_a_policy_that_now_
     assert (await strongroom("-yes"))[0] == 0
 
 
-async def test_a_restricted_policy_that_the_target_already_has_is_listed(strongroom, source, target):
+async def test_policy_with_an_unenforced_control_group_is_reported_if_the_target_already_has_a_copy(
+    strongroom, source, target
+):
     for server in (source, target):
         script_policy(server, RESTRICTED_POLICIES[0])
     assert "the target's copy may allow access without it" in (await strongroom("-yes"))[1]

@@ -19,7 +19,7 @@ def count_resident_file_pages() -> int:
     return int(Path("/proc/self/statm").read_text().split()[2])
 
 
-def test_resident_pages_are_released_in_steps_and_records_are_unchanged(tmp_path: Path) -> None:
+def test_resident_pages_are_released_incrementally_and_records_are_unchanged(tmp_path: Path) -> None:
     backend = LMDBBackend(tmp_path)
     backend.apply([(b"%05d" % n, bytes([n % 256]) * 3000) for n in range(4000)])
     records = [backend.get(b"%05d" % n) for n in range(4000)]

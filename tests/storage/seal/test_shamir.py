@@ -76,7 +76,7 @@ def test_shares_recorded_from_a_real_server_combine(case):
     assert shamir.combine([bytes.fromhex(share) for share in case["refused"]]) != key
 
 
-def test_k_minus_one_shares_leave_every_secret_possible():
+def test_one_share_fewer_than_the_threshold_reveals_nothing_about_the_secret():
     """With a one-byte secret and one share missing, each of the 256 secrets has exactly one polynomial."""
     share = shamir.split(b"\x2a", 3, 2, random_bytes)[0]
     other_x = 1 if share[-1] != 1 else 2

@@ -50,7 +50,7 @@ def test_invalid_share_plan_is_rejected_with_vaults_message(shares, threshold, m
 
 @pytest.mark.integration
 @given(st.integers(1, 255), st.integers(1, 255))
-def test_share_plan_is_valid_exactly_when_it_can_be_split(shares, threshold):
+def test_threshold_must_not_exceed_the_share_count_and_may_be_one_only_for_a_single_share(shares, threshold):
     is_valid = threshold <= shares and (threshold > 1 or shares == 1)
     if is_valid:
         SharePlan(shares, threshold).check()

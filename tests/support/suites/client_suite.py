@@ -104,7 +104,9 @@ class ClientSuite:
             await clock.skip(400)
             assert await client.tokens.get_token() != first
 
-    async def test_a_wrapped_secret_id_is_checked_and_unwrapped_once(self, server, root, name, tmp_path: Path):
+    async def test_wrapped_secret_id_needs_the_expected_creation_path_and_is_unwrapped_once(
+        self, server, root, name, tmp_path: Path
+    ):
         role_id, _ = await create_approle(root, name)
         path, file = f"auth/{name}/role/app/secret-id", tmp_path / "secret-id"
 

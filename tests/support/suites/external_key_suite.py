@@ -85,7 +85,7 @@ class ExternalKeySuite(ExternalCASuite):
             }.get(kind) or ((ec.ECDSA(scheme.hash),) if kind in CURVES else ())
             public_key.verify(signature, b"data", *arguments)
 
-    async def test_ciphertext_decrypts_and_a_modified_one_interrupts_no_other_call(self, node, hsm):
+    async def test_modified_ciphertext_is_rejected_and_the_original_still_decrypts(self, node, hsm):
         keys, context = await register(node, hsm, "cipher"), b"context" if hsm.has_associated_data else b""
         ciphertext = await keys.encrypt("hsm:k", b"plaintext", context)
         assert b"plaintext" not in ciphertext

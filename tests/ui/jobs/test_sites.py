@@ -151,7 +151,7 @@ def test_site_is_not_demoted_unless_the_token_and_the_secondary_can_finish_the_s
         tab.page.close()
 
 
-def test_user_with_a_password_undoes_a_demotion_after_a_reload(open_tab, tmp_path):
+def test_userpass_user_undoes_a_site_demotion_after_a_page_reload(open_tab, tmp_path):
     with running_ui_sites(tmp_path, 1) as sites:
         sites.link()
         api = API(sites.east.leader().address, sites.token)

@@ -130,7 +130,7 @@ async def test_node_that_was_down_receives_the_state_as_a_snapshot(cluster):
     assert restarted.barrier.generation("keys") == leader.barrier.generation("keys")
 
 
-async def test_generations_increase_across_restores(cluster):
+async def test_barrier_generations_increase_with_every_restore(cluster):
     leader = await start_cluster(cluster)
     await put(leader, "k", b"saved")
     data = build_archive(leader)

@@ -69,7 +69,7 @@ async def test_the_auto_auth_token_appears_in_no_response(app):
         assert (await proxy.get("auth/token/lookup-self", app.root_token)).data()["id"] == app.root_token
 
 
-async def test_a_request_survives_the_revocation_of_the_auto_auth_token(app):
+async def test_request_succeeds_with_a_new_login_after_the_auto_auth_token_is_revoked(app):
     app.put("a", "MARKED")
     async with running_proxy(app, AUTO_TOKEN) as proxy:
         await proxy.running.wait_for(lambda: app.read("token"))

@@ -16,7 +16,7 @@ from strongroom_node.agent.template import (
 )
 
 
-def test_dependencies_are_discovered_in_rounds():
+def test_nested_dependencies_are_discovered_over_successive_evaluations():
     template = parse_template(
         '{{ range secrets "kv/" }}{{ with secret (printf "kv/%s?version=2" .) }}{{ .Data.v }},{{ end }}{{ end }}'
     )

@@ -87,7 +87,7 @@ def test_regular_expression_runs_in_linear_time_and_counts_against_the_budget():
         Regex("^(a+)+$", Budget(20_000)).matches("a" * 1_000_000 + "!")
 
 
-def test_searches_that_each_read_the_whole_text_exhaust_the_budget():
+def test_regex_searches_that_each_scan_the_entire_text_exhaust_the_step_budget():
     text = "".join(random.Random(0).choices("ab", k=5000))
     with pytest.raises(FunctionError, match="more than 20,000 steps"):
         Regex("[ab]*a[ab]{200}c|[ab]", Budget(20_000)).replace_all(text, "")
