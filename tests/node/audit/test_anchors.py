@@ -52,14 +52,14 @@ async def test_node_that_lost_records_cannot_roll_back_its_anchor(node, capsys):
         msgspec.msgpack.encode([build_link(1)] * 100),
     ],
 )
-async def test_invalid_link_report_is_rejected(node, payload):
+async def test_invalid_hash_chain_link_report_from_a_peer_is_rejected(node, payload):
     with pytest.raises(BadRequest):
         await node.core.audit_manager.anchors.handle_peer_links("n", payload)
     assert not node.core.audit_manager.anchors.list_chains()
     assert not node.core.audit_manager.anchors.list_anchors("../devices")
 
 
-async def test_report_with_one_invalid_link_stores_no_link(node):
+async def test_report_with_one_invalid_hash_chain_link_stores_no_anchor(node):
     with pytest.raises(BadRequest):
         await node.core.audit_manager.anchors.store_links("n", [build_link(1), build_link(1, chain=CHAIN + "/x")])
     assert not node.core.audit_manager.anchors.list_chains()

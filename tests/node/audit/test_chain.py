@@ -103,7 +103,7 @@ def test_verification_stops_at_the_fault_limit():
     assert len(find_faults([b"x\n"] * 10_000)) == chain.FAULTS_MAX
 
 
-def test_log_that_lacks_only_the_last_anchored_record_is_truncated():
+def test_log_that_lacks_only_the_last_anchored_record_fails_verification():
     assert "record 12 of chain" in find_faults(LOG[:11])[0].description
 
 

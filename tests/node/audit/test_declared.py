@@ -163,7 +163,7 @@ async def test_removing_a_stanza_that_was_never_applied_keeps_the_device_enabled
     ],
     ids=range(10),
 )
-def test_wrong_stanza_is_rejected_with_its_location(load, text, message):
+def test_invalid_audit_stanza_is_rejected_with_its_location(load, text, message):
     with pytest.raises(ConfigInvalid, match=f"server.hcl:{message}"):
         load(text)
 
@@ -182,7 +182,7 @@ def test_json_stanza_is_decoded(tmp_path):
     assert device.options == {"file_path": "stdout"}
 
 
-def test_file_that_cannot_be_opened_fails_the_start_and_the_diagnosis(load, tmp_path):
+def test_audit_file_that_cannot_be_opened_fails_startup_and_operator_diagnose(load, tmp_path):
     config = load(format_stanza(tmp_path / "server.hcl/a.log")).config
     with pytest.raises(ConfigInvalid, match=r"server.hcl:3:1: .* unable to open"):
         check_audit_files(config)

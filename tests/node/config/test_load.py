@@ -103,7 +103,7 @@ def test_json_and_hcl_configurations_are_equivalent():
 # --- merging --------------------------------------------------------------------------------------
 
 
-def test_later_files_override_replace_and_append():
+def test_later_file_overrides_settings_replaces_stanzas_and_appends_listeners():
     config = parse_config(
         BASE + 'ui = true default_lease_ttl = "1h" telemetry { disable_hostname = true statsd_address = "x" }',
         'backend "file" { path = "/later" } listener "tcp" { address = "127.0.0.1:9200" tls_disable = true }'

@@ -268,7 +268,7 @@ async def test_lease_of_a_missing_plugin_waits_for_the_activation(node, monkeypa
 
 
 @pytest.mark.integration
-async def test_login_that_reads_a_directory_works_on_hold(node, slapd):
+async def test_ldap_login_works_during_the_takeover_hold(node, slapd):
     await start_hold(node)
     await node.request("update", "sys/auth/ldap", type="ldap")
     await node.request(

@@ -56,7 +56,7 @@ async def test_sudo_is_required_in_addition_to_the_capability(node):
     assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("s")), errors.PolicyDenied)
 
 
-async def test_denied_request_consumes_a_use_of_a_limited_token(node):
+async def test_denied_request_consumes_a_use_of_a_use_limited_token(node):
     await node.policy("p", 'path "auth/token/lookup-self" { capabilities = ["read"] }')
     token = await node.token("p", num_uses=2)
     await node.expect_error("read", "secret/data/x", token)
@@ -594,7 +594,7 @@ async def test_secret_without_a_lease_is_not_returned(node):
     assert isinstance(await node.expect_error("read", "e/x"), errors.Internal)
 
 
-async def test_response_is_wrapped_if_only_its_engine_requires_it(node):
+async def test_response_is_wrapped_if_the_engine_sets_a_wrap_ttl_and_the_client_does_not(node):
     await mount_responding(node, Response(data={"password": "p"}, wrap_ttl=30.0))
     response = await node.request("read", "e/x")
     assert (response.data, response.wrap_info.ttl) == (None, 30)

@@ -74,7 +74,7 @@ async def test_pool_threads_have_a_lower_priority_than_the_event_loop(node):
 
 
 @pytest.mark.parametrize(("other_requests", "concurrency"), [(0, 2), (1_000_000, 1)])
-async def test_pool_leaves_a_core_free_while_other_requests_are_frequent(monkeypatch, other_requests, concurrency):
+async def test_pool_leaves_a_cpu_core_free_while_other_requests_are_frequent(monkeypatch, other_requests, concurrency):
     clock, handled = [0.0], [0]
     monkeypatch.setattr(time, "monotonic", lambda: clock[0])
     pool = ThreadPool("login", 2, lambda: handled[0])

@@ -54,7 +54,7 @@ async def test_policy_with_subscribe_event_types_is_accepted(node):
     assert await node.request("read", "secret/config", await node.token("events"))
 
 
-async def test_absolute_exempt_paths_are_not_rate_limited_and_other_groupings_are_rejected(node):
+async def test_absolute_exempt_paths_are_not_rate_limited_and_group_by_other_than_ip_is_rejected(node):
     await node.request("update", "sys/quotas/config", absolute_rate_limit_exempt_paths=["secret/config"])
     error = await node.expect_error("update", "sys/quotas/rate-limit/a", rate=1, group_by="none")
     assert isinstance(error, BadRequest)

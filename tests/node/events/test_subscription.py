@@ -145,7 +145,7 @@ async def test_deny_rule_covers_every_spelling_of_the_path(node):
         assert await subscriber.receive_path() == "sys/policies/acl/visible"
 
 
-async def test_locked_descendant_sends_no_events(node):
+async def test_locked_descendant_namespace_sends_no_events(node):
     await create_namespaces(node, "a")
     await node.request("update", "a/sys/mounts/secret", **KV_V2)
     await node.log.start_recording()
@@ -215,7 +215,7 @@ async def test_subscriber_resumes_after_an_event_or_a_ping(node, monkeypatch):
     "query",
     [{"after": "7"}, {"after": generate_event_id(0)}, {"filter": "path =="}, {"json": "?"}, {"namespaces": "a" * 1025}],
 )
-async def test_invalid_parameter_is_rejected_before_the_upgrade(node, query):
+async def test_invalid_parameter_is_rejected_before_the_websocket_upgrade(node, query):
     await node.log.start_recording()
     assert await get_rejection_status(node, "root", **query) == 400
 
@@ -249,7 +249,7 @@ async def test_subscription_closes_with_1013_after_a_seal_a_restore_or_a_loss_of
         assert await subscriber.expect_close() == 1013
 
 
-async def test_namespaces_select_descendants_and_never_other_tenants(node):
+async def test_namespaces_parameter_selects_descendants_and_never_other_tenants(node):
     await create_namespaces(node, "a", "a/c", "a/d", "ab")
     for prefix in ("a/", "a/c/", "a/d/", "ab/"):
         await node.request("update", f"{prefix}sys/mounts/secret", **KV_V2)

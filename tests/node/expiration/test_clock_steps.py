@@ -57,14 +57,14 @@ async def rotations(request, monkeypatch):
         yield rotations
 
 
-async def test_delay_after_a_failover_is_not_extended_by_a_backward_clock_step(rotations):
+async def test_task_delay_after_a_failover_is_not_extended_by_a_backward_clock_step(rotations):
     rotations.node.step_clock(-STEP_SECONDS)
     await rotations.schedule(1)
     assert await rotations.count_after(FAILOVER_DELAY_SECONDS - 1) == 0
     assert await rotations.count_after(2) == 1
 
 
-async def test_delay_after_a_failover_is_not_shortened_by_a_forward_clock_step(rotations):
+async def test_task_delay_after_a_failover_is_not_shortened_by_a_forward_clock_step(rotations):
     await rotations.schedule(1)
     rotations.node.step_clock(STEP_SECONDS)
     assert await rotations.count_after(FAILOVER_DELAY_SECONDS - 1) == 0

@@ -96,7 +96,7 @@ async def test_hanging_revocation_does_not_block_others_of_its_system(harness, o
     assert harness.leases.get(stuck).attempts == 1
 
 
-async def test_leases_beyond_the_queue_limit_are_parked_in_storage(harness, owner, monkeypatch):
+async def test_due_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.01)
@@ -118,7 +118,7 @@ async def test_leases_beyond_the_queue_limit_are_parked_in_storage(harness, owne
     assert harness.index.view.walk("held") == []
 
 
-async def test_leases_of_a_fast_system_are_not_parked_in_storage(harness, owner, monkeypatch):
+async def test_due_leases_of_a_fast_system_are_not_held_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]

@@ -97,12 +97,12 @@ async def test_patch_cannot_send_the_stored_token_to_another_address(node):
 
 
 @pytest.mark.parametrize("change", [{"tls_skip_verify": True}, {"tls_server_name": "a"}, {"tls_ca_cert_bytes": "a"}])
-async def test_patch_cannot_change_the_verification_of_the_server_that_receives_the_stored_token(node, change):
+async def test_patch_cannot_change_tls_verification_while_reusing_the_stored_token(node, change):
     await node.request("update", f"{CONFIGS}/r", "root", REMOTE)
     assert "verification changes: token" in str(await node.expect_error("patch", f"{CONFIGS}/r", "root", change))
 
 
-async def test_node_that_lacks_the_library_reports_the_connection_as_failed(node):
+async def test_node_that_lacks_the_pkcs11_library_reports_the_connection_as_failed(node):
     node.core.config.pkcs11_libraries["vendor"] = "/nonexistent/library.so"
     await node.request("update", f"{CONFIGS}/r", plugin="pkcs11", lib="vendor", slot=1, pin="1234", verify=False)
     node.core.config.pkcs11_libraries.clear()

@@ -11,7 +11,7 @@ MACHINES = st.tuples(NAMES, NAMES, NAMES).map(lambda names: ClaimedResource(*nam
 
 
 @given(MACHINES, MACHINES, MACHINES)
-def test_vm_is_verified_only_if_one_claim_contains_all_of_its_names(named, first, second):
+def test_vm_is_verified_only_if_one_claim_matches_its_full_resource_id(named, first, second):
     first_id, second_id = (machine.build_id(VIRTUAL_MACHINES, machine.vm_name) for machine in (first, second))
     confirmed = select_confirmed_fields(
         named, IdentityClaims(oid="a", xms_mirid=first_id.lower(), xms_az_rid=second_id)

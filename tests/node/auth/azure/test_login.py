@@ -158,7 +158,7 @@ async def test_metadata_includes_only_values_that_the_token_verifies(node, azure
         ({"bound_scale_sets": "web"}, ("web", "web_1"), ("web", "web_1"), "requires the vmss_name"),
     ],
 )
-async def test_a_machine_outside_the_bindings_is_rejected(node, azure, permit, bindings, actual, named, message):
+async def test_vm_outside_the_role_bindings_is_rejected(node, azure, permit, bindings, actual, named, message):
     permit(READ_VMS)
     identity = azure.add_user_identity("shared", "identity")  # also assigned to a machine that is allowed
     for group, name in (("web", "web"), actual):

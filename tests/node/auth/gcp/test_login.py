@@ -153,7 +153,7 @@ async def test_an_instance_logs_in_with_its_identity_token(node, gcp, web, insta
     assert await read_alias(node, auth) == f"gce-{instance.id}"
 
 
-async def test_an_instance_needs_a_current_token_from_google(node, gcp, web, instance):
+async def test_gce_login_requires_a_valid_google_signed_token_of_a_running_instance(node, gcp, web, instance):
     await write_role(node, type="gce", bound_projects=PROJECT)
     cases = [
         (sign(node, web, google={"compute_engine": instance.claims}), "no known key"),
@@ -173,7 +173,7 @@ async def test_an_instance_needs_a_current_token_from_google(node, gcp, web, ins
     assert "was not found" in await explain_rejection(node, token)
 
 
-async def test_each_binding_of_an_instance_matches_whole_names(node, gcp, web, instance):
+async def test_gce_role_bindings_reject_a_partial_match(node, gcp, web, instance):
     token = gcp.sign_identity_token(web, "vault/web", instance)
     cases = [
         ("bound_projects", PROJECT, "my", "bound projects"),

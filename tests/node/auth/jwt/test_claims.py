@@ -198,7 +198,7 @@ def test_empty_user_claim_is_rejected():
         claims.build_login({"sub": ""}, "dev", build_role())
 
 
-def test_authentication_older_than_max_age_and_skew_or_without_a_time_is_rejected():
+def test_auth_time_that_is_missing_or_older_than_max_age_plus_leeway_is_rejected():
     role = build_role(max_age=100, clock_skew_leeway=10)
     claims.check_auth_age({"auth_time": NOW - 110}, role, NOW)
     for token_claims in ({"auth_time": NOW - 111}, {}):

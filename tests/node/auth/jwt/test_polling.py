@@ -149,7 +149,7 @@ async def test_confirmed_login_fails_if_its_role_changes_and_is_deleted_when_it_
     assert not oidc_mount.engine.view.walk(state.STATES)
 
 
-async def test_state_works_only_in_the_mode_of_its_role(oidc_mount):
+async def test_oidc_state_is_accepted_only_in_the_callback_mode_of_its_role(oidc_mount):
     started = await start(oidc_mount, "device")
     with pytest.raises(BadRequest, match="callback_mode"):
         await oidc_mount.finish({"state": started["state"], "code": "c", "client_nonce": "mine"})

@@ -72,7 +72,7 @@ async def test_legacy_secret_based_token_is_accepted(mount, cluster):
 
 
 @pytest.mark.integration
-async def test_token_that_the_review_does_not_confirm_is_denied(mount, cluster):
+async def test_jwt_that_the_token_review_does_not_confirm_is_denied(mount, cluster):
     """Without `pem_keys` the node does not verify the signature, so no claim can be trusted."""
     await expect_denial(mount, cluster.token(key="other cluster"))
     token = cluster.token()
@@ -86,7 +86,7 @@ async def test_token_that_the_review_does_not_confirm_is_denied(mount, cluster):
     await expect_denial(mount, token)
 
 
-async def test_audience_must_match_in_the_claims_and_the_review(mount, cluster):
+async def test_audience_must_match_in_the_claims_and_the_token_review(mount, cluster):
     await mount.request("update", "role/web", {"audience": "vault"})
     await expect_denial(mount, cluster.token(), message="invalid audience (aud) claim")
     await expect_denial(mount, cluster.token(aud="vault2"), message="invalid audience (aud) claim")
@@ -124,7 +124,7 @@ async def test_only_bound_service_accounts_log_in(mount, cluster):
     await expect_denial(mount, cluster.token("a-team", "api"), "teams", "namespace not authorized")
 
 
-async def test_a_namespace_may_be_chosen_by_its_labels(mount, cluster):
+async def test_namespace_selector_allows_login_only_from_namespaces_with_matching_labels(mount, cluster):
     selector = json.dumps({"matchLabels": {"secrets": "yes"}})
     bound = {"bound_service_account_names": "*", "bound_service_account_namespace_selector": selector}
     await mount.request("update", "role/labelled", bound)
@@ -153,7 +153,7 @@ async def test_annotations_become_alias_metadata(mount, cluster):
 
 
 @pytest.mark.parametrize("name", ["a/../b", "+", "*", "a%2fb", "WEB_", "a b", "", "../../secrets", "a\n"])
-async def test_invalid_kubernetes_name_is_denied_before_the_review(mount, cluster, name):
+async def test_invalid_kubernetes_name_is_denied_before_the_token_review(mount, cluster, name):
     """These names would end up in API URLs and, through aliases, in policy templates."""
     wildcards = {"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}
     await mount.request("update", "role/all", wildcards)
@@ -163,7 +163,7 @@ async def test_invalid_kubernetes_name_is_denied_before_the_review(mount, cluste
 
 
 @pytest.mark.integration
-async def test_pem_keys_reject_forged_signatures_before_the_review(mount, cluster):
+async def test_pem_keys_reject_forged_signatures_before_the_token_review(mount, cluster):
     config = {"kubernetes_host": cluster.address, "token_reviewer_jwt": "reviewer-token"}
     await mount.request("update", "config", {**config, "pem_keys": [public_pem("next"), public_pem()]})
     token = cluster.token()
@@ -216,7 +216,7 @@ async def test_login_requires_a_jwt_and_an_existing_role(mount, cluster):
             await mount.request("update", "login", data)
 
 
-async def test_token_bound_cidrs_are_checked_before_the_review(mount, cluster):
+async def test_token_bound_cidrs_are_checked_before_the_token_review(mount, cluster):
     await mount.request("update", "role/web", {"token_bound_cidrs": "10.0.0.0/8"})
     with pytest.raises(PermissionDenied):
         await login(mount, cluster.token(), address="192.0.2.1")
@@ -332,7 +332,7 @@ async def test_renewal_requires_the_same_service_account(mount, cluster, is_recr
             await ENGINE.renew_login(mount.engine, build_renewal(result, **overrides))
 
 
-async def test_renewal_falls_back_to_token_review_without_access_to_accounts(mount, cluster):
+async def test_renewal_falls_back_to_token_review_if_service_accounts_cannot_be_read(mount, cluster):
     cluster.shows_accounts = False
     token = cluster.token(exp=int(mount.clock()) + 3600)
     request = build_renewal(await login(mount, token))

@@ -158,7 +158,7 @@ async def test_bound_cidrs_of_the_requester_apply_to_the_unwrap(team):
 
 
 @pytest.mark.parametrize("change", ["leave", "disable", "delete", "merge with approver", "merge with requester"])
-async def test_approval_stops_counting_when_its_entity_changes(team, change):
+async def test_approval_stops_counting_if_the_approver_leaves_the_group_or_is_disabled_deleted_or_merged(team, change):
     pending = await team.defer()
     await team.approve(pending)
     if change == "leave":
@@ -288,7 +288,7 @@ async def test_control_groups_are_rejected_while_a_node_would_ignore_them(team, 
         await team.send("alice")
 
 
-async def test_condition_applies_to_every_spelling_of_a_name(team):
+async def test_control_group_applies_to_every_spelling_of_a_case_insensitive_name(team):
     await team.root("sys/auth/userpass", type="userpass")
     broad_rule = 'path "auth/*" { capabilities = ["read"] }'
     await team.policy("gated", team.build_rule("auth/userpass/users/Admin") + broad_rule)

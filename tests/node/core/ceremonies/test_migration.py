@@ -403,7 +403,7 @@ async def test_stale_unwrap_failure_after_a_migration_is_ignored():
     await setup.close()
 
 
-async def test_migration_state_holds_no_printable_share(setup, harness):
+async def test_repr_of_the_migration_state_omits_the_key_shares(setup, harness):
     await harness.unseal(setup.keys[0], migrate=True)
     text = repr(vars(harness.seal_manager)) + repr(vars(harness.seal_manager._migration))
     assert not any(key[:16] in text for key in setup.keys)

@@ -104,7 +104,7 @@ async def test_periodic_duty_runs_only_while_unsealed(node):
     assert not await node.core.duties.join()
 
 
-async def test_mount_disabled_during_a_round_is_skipped_and_stays_unrouted(node):
+async def test_mount_disabled_while_periodic_hooks_run_is_skipped_and_stays_unrouted(node):
     others, visited = {"one/": "two", "two/": "one"}, []
 
     async def disable_the_other(engine):

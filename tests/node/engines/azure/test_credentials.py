@@ -27,7 +27,7 @@ async def write_role_of_kind(mount, kind):
         await mount.write_role(["Reader"], ["ops"], permanently_delete=True)
 
 
-async def test_a_service_principal_has_its_roles_access_until_its_lease_expires(mount, azure):
+async def test_service_principal_has_its_azure_roles_and_groups_until_its_lease_expires(mount, azure):
     fields = {"ttl": 1800, "max_ttl": 2700, "tags": "team:web,a", "sign_in_audience": "PersonalMicrosoftAccount"}
     await mount.write_role(["reader", "Contributor"], ["ops"], **fields)
     lease = await mount.issue()
@@ -45,7 +45,7 @@ async def test_a_service_principal_has_its_roles_access_until_its_lease_expires(
     assert len(azure.graph.deleted) == 2
 
 
-async def test_passwords_of_an_existing_application_are_independent(mount, azure):
+async def test_revoking_one_password_of_an_existing_application_leaves_the_others_valid(mount, azure):
     await use_existing_application(mount)
     azure.graph.concurrency_violations = 2
     first, *others = await asyncio.gather(*(mount.issue() for _ in range(3)))

@@ -8,7 +8,7 @@ from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import Statement
 
 
-def test_tls_files_keep_their_deprecated_names():
+def test_tls_files_class_accepts_the_deprecated_name_of_skip_verify():
     with pytest.warns(DeprecationWarning, match="use skip_verify$"):
         files = TLSFiles("ca", takes_any=True)
     assert files == TLSFiles("ca", skip_verify=True)

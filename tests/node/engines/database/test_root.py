@@ -166,7 +166,7 @@ async def test_config_can_be_written_during_an_interrupted_root_rotation(root_no
     )
 
 
-async def test_repeated_reads_do_not_postpone_the_root_rotation(root_node):
+async def test_repeated_root_creds_reads_do_not_postpone_the_root_rotation(root_node):
     data = (await root_node.request("read", "database/root-creds/pg")).data
     root_node.time += 3000
     assert (await root_node.request("read", "database/root-creds/pg")).data == data

@@ -51,7 +51,7 @@ def test_hcl_base64_and_json_bindings_are_equivalent(text):
         pytest.param("".join(f'resource "buckets/{n}" {{}}\n' for n in range(101)), "at most 100", id="too-many"),
     ],
 )
-def test_invalid_bindings_are_rejected_by_cause(text, message):
+def test_invalid_bindings_are_rejected_with_their_reason(text, message):
     with pytest.raises(BadRequest, match=message):
         parse_bindings(text)
 

@@ -59,7 +59,7 @@ async def test_every_name_constraint_field_is_honoured(ca_mount, path):
 
 
 @pytest.mark.parametrize("path", ["intermediate/generate/internal", "intermediate/cross-sign"])
-async def test_the_constraints_of_a_csr_reach_the_certificate(ca_mount, path):
+async def test_use_csr_values_copies_the_constraints_of_a_csr_to_the_certificate(ca_mount, path):
     fields = {**CA, **CONSTRAINT_FIELDS, "max_path_length": 2, "key_usage": "DigitalSignature,CertSign"}
     csr = (await ca_mount.body("update", path, fields))["csr"]
     assert x509.load_pem_x509_csr(csr.encode()).is_signature_valid

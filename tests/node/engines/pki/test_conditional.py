@@ -8,7 +8,7 @@ from strongroom_node.engines.pki.conditional import STABLE_AFTER_SECONDS
 ROOT = {"common_name": "R", "key_type": "ec", "ttl": "700h"}
 
 
-async def test_unchanged_file_returns_304_for_if_modified_since():
+async def test_unchanged_ca_certificate_or_crl_returns_304_for_if_modified_since():
     async with running_node() as node:
 
         async def fetch(path, since=""):

@@ -168,7 +168,7 @@ async def test_key_cannot_be_both_external_and_stored_locally(ca, hsm):
         ("root/generate/kms", "hsm:ungranted", 'missing grant for key "hsm:ungranted"'),
     ],
 )
-async def test_unusable_reference_is_rejected(ca, hsm, path, reference, message):
+async def test_unusable_external_key_ref_is_rejected(ca, hsm, path, reference, message):
     await hsm.register(ca.node, "symmetric", AESGCM(bytes(32)), ["pki"])
     await hsm.register(ca.node, "weak", rsa.generate_private_key(65537, 1024), ["pki"])
     await hsm.register(ca.node, "ungranted", generate_key())

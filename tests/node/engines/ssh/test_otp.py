@@ -75,7 +75,7 @@ async def test_otp_is_not_stored_in_plaintext(ssh, role):
     assert data["key"].encode() not in ssh.view.get("otp/" + record)
 
 
-async def test_cidr_lists_and_zeroaddress_select_the_reachable_hosts(ssh, role):
+async def test_cidr_lists_and_zeroaddress_determine_which_ips_get_an_otp(ssh, role):
     async def can_reach(address):
         roles = (await ssh.body("update", "lookup", {"ip": address}))["roles"]
         if roles == ["o"]:

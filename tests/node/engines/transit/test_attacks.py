@@ -19,7 +19,7 @@ from strongroom_storage.errors import InputRefused
 # --- versions
 
 
-async def test_a_version_prefix_moved_to_another_version_does_not_decrypt(transit):
+async def test_ciphertext_with_a_changed_version_prefix_does_not_decrypt(transit):
     await transit.key()
     old = await transit.encrypt(b"data")
     await transit.post("keys/k/rotate")

@@ -75,7 +75,7 @@ async def test_deactivated_account_cannot_register_again(client):
     assert (await client.register())[0] == 403
 
 
-async def test_wildcard_cannot_be_validated_over_http(client):
+async def test_wildcard_cannot_be_validated_with_the_http_01_challenge(client):
     _, order, _ = await client.order("*.a.test")
     _, authorization, _ = await client.post(order["authorizations"][0])
     url = authorization["challenges"][0]["url"].replace("dns-01", "http-01")
@@ -164,7 +164,7 @@ async def test_invalid_key_change_keeps_the_old_key(ca_mount, client, fault):
     assert (await client.post("orders"))[0] == 200
 
 
-async def test_external_binding_for_another_key_is_rejected(ca_mount, client):
+async def test_external_account_binding_for_another_account_key_is_rejected(ca_mount, client):
     binding = client.bind(await ca_mount.body("update", "acme/new-eab"))
     assert (await Client(ca_mount, BASE).register(externalAccountBinding=binding))[0] == 403
 

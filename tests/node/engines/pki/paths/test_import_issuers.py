@@ -58,7 +58,7 @@ async def test_default_issuer_with_a_key_changes_only_with_default_follows_lates
     assert len((await pki.body("list", "issuers"))["keys"]) == 5
 
 
-async def test_a_ca_restricted_to_pss_is_rejected_with_its_key(pki):
+async def test_ca_restricted_to_rsa_pss_can_be_imported_only_without_its_private_key(pki):
     root = SampleCA(key=keys.rsa_key())
     certificate = encode_pem("CERTIFICATE", keys.replace_key(root.certificate, keys.pss_public(root.key)))
     for pems in ([keys.pss_private(root.key)], [certificate, keys.pss_private(root.key)], [certificate, root.key_pem]):

@@ -162,7 +162,7 @@ def test_a_corrupt_csr_is_a_bad_request(mutations):
     assert der.get_member(corrupt, 0) == der.get_member(PLAIN_CSR, 0)
 
 
-def test_a_certificate_whose_unsigned_algorithm_was_changed_does_not_verify():
+def test_certificate_with_a_modified_outer_signature_algorithm_does_not_verify():
     original = ParsedCertificate(PLAIN_CA)
     padded = sequence(der.get_member(der.get_member(PLAIN_CA, 1), 0), der.encode_element(der.OCTET_STRING, b"unsigned"))
     assert original.is_signed_by(original)

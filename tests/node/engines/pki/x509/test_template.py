@@ -33,7 +33,7 @@ def list_sans(response):
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_the_subject_has_the_order_and_grouping_of_vault(issue):
+async def test_subject_rdns_are_ordered_and_grouped_as_in_vault(issue):
     role = {"organization": "O", "ou": "B,A,B", "locality": "L", "province": "é", "street_address": "S"}
     role |= {"postal_code": "1", "country": "DE", "allowed_serial_numbers": "*", "allowed_user_ids": "*"}
     certificate = load_issued(await issue(role, serial_number="SN_7", user_ids="u2,u1"))
