@@ -87,7 +87,7 @@ def test_policy_change_applies_immediately_on_every_node(shared: Cluster) -> Non
         assert [node.request("GET", "secret/data/policy", token=token).status for node in nodes] == [expected] * 3
 
 
-def test_logins_and_limited_tokens_work_through_a_standby(shared: Cluster) -> None:
+def test_logins_and_use_limited_tokens_work_through_a_standby(shared: Cluster) -> None:
     standby = shared.standbys()[0]
     shared.root(standby, "POST", "sys/auth/up", {"type": "userpass"})
     shared.root(standby, "POST", "auth/up/users/ann", {"password": "right"})

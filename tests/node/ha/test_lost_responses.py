@@ -116,7 +116,7 @@ async def read_state(node) -> list[object]:
     return [versions, settings, await node.request("list", "plain/"), await node.request("list", "ssh/roles/")]
 
 
-async def test_change_is_applied_once_with_the_same_response_whenever_the_active_node_crashes(node) -> None:
+async def test_write_is_applied_once_with_the_same_response_if_a_crash_loses_its_request_or_response(node) -> None:
     for change in CHANGES:  # share one node, whose startup takes longer than all cases
         normal, response_lost, request_lost = await run_crash_scenarios(node, change)
         assert normal == response_lost == request_lost, change

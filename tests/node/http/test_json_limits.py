@@ -79,7 +79,7 @@ def test_json_limits_of_a_large_body_are_checked_incrementally():
 
 
 @pytest.mark.parametrize("mark", [b"[", b"{", b",", b'"'])
-def test_unauthenticated_body_has_a_limited_number_of_tokens(mark):
+def test_unauthenticated_body_has_a_limited_number_of_json_tokens(mark):
     check_unauthenticated_limits(b'{"jwt":"' + b"x" * 100_000 + b'"}')
     with pytest.raises(JSONLimitExceeded):
         check_unauthenticated_limits(mark * 51_000)

@@ -51,7 +51,7 @@ async def test_manual_is_served_in_a_sandbox_and_announced_to_the_ui(built_site)
         assert (await client.request(message("POST", "/ui/manual/", body=b"{}"))).status == 404
 
 
-async def test_custom_policy_of_a_listener_does_not_remove_the_sandbox(built_site):
+async def test_custom_content_security_policy_of_a_listener_does_not_remove_the_sandbox(built_site):
     custom = "connect-src https://example.com"
     async with edge(ui=True, custom_headers={"default": {"Content-Security-Policy": custom}}) as node:
         client = await node.connect()

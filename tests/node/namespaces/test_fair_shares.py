@@ -119,7 +119,7 @@ async def test_policy_tests_stop_at_their_cpu_time_limit(node, monkeypatch):
     assert "strongroom policy test" in str(error)
 
 
-async def test_openapi_document_is_built_in_slices_and_once_for_concurrent_requests(node, monkeypatch):
+async def test_openapi_generation_yields_to_the_event_loop_and_runs_once_for_concurrent_requests(node, monkeypatch):
     await node.request("update", "a/sys/mounts/pki", type="pki", config={"listing_visibility": "unauth"})
     iterations = record_iterations(monkeypatch, openapi, "_add_path")
     first, second = await asyncio.gather(*(node.request("read", "a/sys/internal/specs/openapi", "") for _ in range(2)))

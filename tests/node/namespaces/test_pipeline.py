@@ -44,7 +44,7 @@ async def test_oidc_issuer_url_includes_the_namespace(node):
     assert document["issuer"].endswith("/v1/a/c/identity/oidc")
 
 
-async def test_irrevocable_leases_of_descendants_are_counted_on_request(node):
+async def test_irrevocable_leases_of_descendants_are_counted_only_with_include_child_namespaces(node):
     lease_id = (await node.request("read", "a/c/accounts/creds")).secret.lease_id
     for _ in range(6):
         await node.core.namespaces.open(node.ids["a/c"]).components.leases.revoker.record_failures(

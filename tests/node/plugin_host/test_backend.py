@@ -213,7 +213,7 @@ async def test_request_that_crashes_the_plugin_is_not_repeated(node):
     assert request.has_effect  # so the gateway does not forward it again
 
 
-async def test_failed_call_returns_if_the_exit_cancels_its_health_check_before_it_starts(node, monkeypatch):
+async def test_failed_call_does_not_hang_if_the_health_check_is_cancelled_before_starting(node, monkeypatch):
     await node.request("read", "fake/describe")
     start_health_check = process.PluginProcess._start_health_check
 
@@ -263,7 +263,7 @@ async def test_sealing_stops_a_plugin_with_a_call_in_flight(node, tmp_path):
     assert isinstance(await hanging, PluginFailed)
 
 
-async def test_secondary_and_cluster_on_hold_start_no_plugin(node, tmp_path, monkeypatch):
+async def test_secondary_site_and_cluster_in_the_takeover_hold_start_no_plugin(node, tmp_path, monkeypatch):
     engine = node.core.components.router.find("fake/").engine
     with monkeypatch.context() as patch:
         patch.setattr(node.core.store.barrier.fence, "prefixes", ())

@@ -127,7 +127,7 @@ async def test_reload_also_stops_a_plugin_that_is_starting(host, tmp_path):
     await wait_until(lambda: not list_plugin_processes(tmp_path))
 
 
-async def test_frozen_process_is_killed_after_a_timeout(host, tmp_path, monkeypatch):
+async def test_unresponsive_plugin_process_is_killed_after_a_timeout(host, tmp_path, monkeypatch):
     monkeypatch.setattr(process_module, "HEALTH_TIMEOUT_SECONDS", 0.05)
     instance = await host.open(install_fake_plugin(tmp_path), "mount")
     os.kill(list_plugin_processes(tmp_path, with_supervisors=False)[0], signal.SIGSTOP)

@@ -42,7 +42,7 @@ def test_lock_memory_succeeds_or_reports_the_reason():
     assert output == "True" or output.startswith("refused ")
 
 
-def test_file_mappings_are_unlocked_by_directory(tmp_path):
+def test_munlock_applies_only_to_file_mappings_in_the_given_directory(tmp_path):
     path = tmp_path / "data.mdb"
     path.write_bytes(b"x" * 8192)
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ):

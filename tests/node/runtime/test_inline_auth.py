@@ -92,7 +92,7 @@ async def test_kubernetes_read_by_a_known_entity_writes_nothing(node, monkeypatc
         await assert_read_needs_no_write(node, monkeypatch, headers)
 
 
-async def test_token_is_invalid_once_the_request_is_handled(node):
+async def test_inline_auth_token_is_invalid_once_the_request_is_handled(node):
     token = (await send(node, HEADERS, path="auth/token/lookup-self")).data["id"]
     assert isinstance(await node.expect_error("read", SECRET, token), InvalidToken)
 

@@ -7,7 +7,7 @@ from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_storage.cache_budget import CacheBudget
 
 
-def test_large_arguments_of_a_tenant_evict_only_its_own_results(monkeypatch):
+def test_memoized_calls_of_a_tenant_with_large_arguments_evict_only_its_own_cache_entries(monkeypatch):
     monkeypatch.setattr(memo, "_budget", CacheBudget(1 << 20))
     calls = []
 

@@ -115,7 +115,7 @@ async def test_null_does_not_bypass_a_parameter_constraint(node, constraint):
 
 
 @pytest.mark.parametrize("denied", ["[]", '""'])
-async def test_denied_empty_list_is_denied_in_every_spelling(node, denied):
+async def test_empty_list_in_denied_parameters_is_denied_in_every_representation(node, denied):
     constraint = f'denied_parameters = {{ "token_bound_cidrs" = [{denied}] }}'
     await node.policy("roles", f'path "{ROLE}" {{\ncapabilities = ["create", "update"]\n{constraint}\n}}')
     token = await node.token("roles")

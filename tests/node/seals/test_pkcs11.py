@@ -30,7 +30,7 @@ def test_invalid_setting_is_rejected_by_name(name, value):
         pkcs11.create_seal(SETTINGS | {name: value})
 
 
-def test_missing_extra_error_explains_how_to_install_it(monkeypatch):
+def test_missing_optional_dependency_is_reported_with_an_install_hint(monkeypatch):
     monkeypatch.setattr(pkcs11, "find_spec", lambda _name: None)
     with pytest.raises(SealConfigInvalid, match='optional dependency group "pkcs11"'):
         pkcs11.create_seal(SETTINGS)

@@ -50,7 +50,7 @@ def test_unreadable_key_source_is_reported(value):
         read_key("previous_key", value, {})
 
 
-def test_endless_key_file_is_read_only_up_to_a_limit():
+def test_infinite_key_file_is_rejected_after_a_bounded_read():
     with pytest.raises(SealConfigInvalid, match="32-byte key"):
         read_key("current_key", "file:///dev/zero")
 

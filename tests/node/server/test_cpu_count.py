@@ -39,7 +39,7 @@ def test_usable_cores_follow_the_containers_cpu_quota(quota: str, usable: int, w
 @pytest.mark.parametrize(
     ("unit_quota", "parent_quota", "usable"), [("100000", "max", 1), ("max", "200000", 2), ("900000", "300000", 3)]
 )
-def test_lowest_quota_of_the_unit_and_its_ancestors_applies(
+def test_lowest_cpu_quota_of_the_cgroup_and_its_ancestors_applies(
     unit_quota: str, parent_quota: str, usable: int, cgroups: Path
 ) -> None:
     """Models systemd's `CPUQuota=`. On a host, the root cgroup has no `cpu.max`."""

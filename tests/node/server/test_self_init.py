@@ -132,7 +132,7 @@ async def test_initialize_stanza_can_configure_autopilot(tmp_path):
     ],
     ids=["request", "no login", "child token", "sealed", "audit device"],
 )
-async def test_failure_stores_nothing_and_the_next_start_succeeds(tmp_path, monkeypatch, stanzas, message):
+async def test_failed_self_init_stores_nothing_and_the_next_start_succeeds(tmp_path, monkeypatch, stanzas, message):
     monkeypatch.setattr(staging, "AUDIT_TIMEOUT_SECONDS", 0.05)
     async with running_node(write_config(tmp_path, stanzas.replace("PORT", str(free_port())))) as node:
         assert message in node.self_init_failure

@@ -236,7 +236,7 @@ class StartingNode:
             raise
 
 
-async def test_blocked_start_is_cancelled_by_a_stop():
+async def test_blocked_startup_is_cancelled_by_a_shutdown_request():
     node = StartingNode()
     asyncio.get_running_loop().call_soon(node.shutdown_requested.set)
     assert await start_unless_stopped(node) is None

@@ -152,7 +152,7 @@ async def test_token_is_rejected_once_its_issuer_is_demoted(pair):
     await assert_rejected(pair, "update-primary", pair.east, token, "no longer the primary")
 
 
-async def test_secondary_does_not_follow_a_replaced_primary_without_force(pair):
+async def test_secondary_does_not_follow_a_superseded_primary_without_force(pair):
     await pair.link()
     token = await pair.issue_token(pair.east, "again")
     await pair.partition()

@@ -101,7 +101,7 @@ async def test_only_pulls_and_announcements_use_the_session(peer):
     assert await peer.call(Pull(Position(), b"")) == ["session"]
 
 
-async def test_client_keeps_signing_if_the_other_site_ignores_its_key_share(peer, monkeypatch):
+async def test_client_keeps_signing_requests_if_the_other_site_ignores_the_session_key_exchange(peer, monkeypatch):
     decode = link_server._decode_request
     monkeypatch.setattr(link_server, "_decode_request", lambda data: replace(decode(data), key_share=b""))
     for _ in range(2):

@@ -34,7 +34,7 @@ def test_cli_lists_the_same_destination_types_and_credential_fields_as_the_serve
     assert tuple(DESTINATION_TYPES) == sync_destinations.TYPES
 
 
-async def test_destination_takes_its_credential_only_from_input_and_works_in_a_namespace(cli, node, store):
+async def test_destination_write_reads_the_credential_from_stdin_not_argv_and_works_in_a_namespace(cli, node, store):
     await node.request("update", "sys/namespaces/team")
     secret = store.settings["client_secret"]
     settings = " ".join(f"{key}={value}" for key, value in store.settings.items() if key != "client_secret")

@@ -147,7 +147,7 @@ async def test_paths_with_many_segments_in_a_body_do_not_block_the_event_loop(pa
         assert stalls.longest < SECONDS_MAX
 
 
-async def test_capabilities_of_a_thousand_paths_are_checked_in_slices():
+async def test_checking_capabilities_of_a_thousand_paths_does_not_block_the_event_loop():
     rules = "".join(f'path "{"a/" * (each % 40)}+/{"+/" * (each // 40)}x*" {{}}\n' for each in range(400))
     async with running_node() as node:
         await node.policy("deep", rules + 'path "sys/capabilities-self" { capabilities = ["update"] }')

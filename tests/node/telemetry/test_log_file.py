@@ -51,7 +51,9 @@ def test_file_is_rotated_by_age(tmp_path, clock):
 
 
 @pytest.mark.parametrize(("files_max", "expected_count"), [(0, 5), (2, 2), (-1, 0)])
-def test_rotation_keeps_files_max_files_and_ignores_unrelated_ones(tmp_path, clock, files_max, expected_count):
+def test_rotation_retains_the_configured_number_of_files_and_ignores_unrelated_ones(
+    tmp_path, clock, files_max, expected_count
+):
     (tmp_path / "vault-notes.log").write_text("mine")
     log = LogFile(tmp_path / "vault.log", 5, 0, files_max, clock)
     for number in range(6):

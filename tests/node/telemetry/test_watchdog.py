@@ -70,7 +70,7 @@ async def test_stall_in_a_request_is_logged_with_route_namespace_and_stack(stall
 
 
 @pytest.mark.integration
-async def test_loop_that_is_stuck_is_logged_once_before_it_resumes(stall_watchdog, monkeypatch):
+async def test_stuck_event_loop_is_logged_once_before_it_resumes(stall_watchdog, monkeypatch):
     monkeypatch.setattr(watchdog, "STUCK_SECONDS", 0.1)
 
     async def hang():

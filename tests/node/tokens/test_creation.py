@@ -119,7 +119,7 @@ def test_root_token_expires_only_with_a_ttl_and_cannot_create_a_non_expiring_chi
     assert draft_entry(parent=bound, is_sudo=True).bound_cidrs == ()
 
 
-def test_missing_batch_or_limited_use_parent_is_rejected():
+def test_parent_token_that_is_missing_batch_or_use_limited_is_rejected():
     assert require_parent(PARENT) is PARENT
     for parent, message in (
         (None, "no parent found"),
@@ -323,7 +323,7 @@ def test_no_parent_option_does_not_orphan_a_token_of_a_non_orphan_role():
     assert draft_entry(TokenRequest(no_parent=True), role=TokenRole(name="r"), is_sudo=True).parent == "hp"
 
 
-def test_orphan_path_does_not_waive_sudo_for_a_period_or_a_foreign_policy():
+def test_create_orphan_still_needs_sudo_for_a_period_a_custom_id_or_a_policy_that_the_parent_lacks():
     for request in (TokenRequest(period=5), TokenRequest(policies=("z",)), TokenRequest(id="mine")):
         with pytest.raises(BadRequest):
             draft_entry(request, orphan_path=True)

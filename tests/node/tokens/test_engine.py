@@ -67,7 +67,7 @@ async def test_token_is_rejected_at_its_expiry_without_a_sweep(node):
     assert isinstance(await node.expect_error("update", "auth/token/renew", token=auth.client_token), errors.BadRequest)
 
 
-async def test_exactly_one_concurrent_last_use_succeeds(node):
+async def test_exactly_one_concurrent_use_of_a_single_use_token_succeeds(node):
     await node.policy("self", SELF)
     auth = await create_token(node, policies=["self"], num_uses=1)
     results = await asyncio.gather(
@@ -77,7 +77,7 @@ async def test_exactly_one_concurrent_last_use_succeeds(node):
     assert len(denied) == 5
 
 
-async def test_expiring_or_limited_root_token_cannot_create_an_unlimited_one(node):
+async def test_expiring_or_use_limited_root_token_cannot_create_a_child_without_that_limit(node):
     auth = await create_token(node, policies=["root"], ttl="1h")
     error = await node.expect_error("update", "auth/token/create", auth.client_token, policies=["root"])
     assert error.messages == ("expiring root tokens cannot create non-expiring root tokens",)

@@ -55,7 +55,7 @@ async def test_revocation_deletes_the_cubbyhole_and_revokes_the_leases(harness):
     assert len(harness.revoked) == 1
 
 
-async def test_large_tree_is_revoked_in_small_transactions(harness, monkeypatch):
+async def test_large_token_tree_is_revoked_in_small_transactions(harness, monkeypatch):
     monkeypatch.setattr(revocation, "STEPS_MAX", 5)
     tokens = await create_tree(harness, [None] + [0] * 23 + [5] * 7)
     for _ in range(12):
@@ -67,7 +67,7 @@ async def test_large_tree_is_revoked_in_small_transactions(harness, monkeypatch)
 
 
 @pytest.mark.integration
-async def test_chain_deeper_than_the_recursion_limit_is_revoked(harness, monkeypatch):
+async def test_token_chain_deeper_than_the_recursion_limit_is_revoked(harness, monkeypatch):
     monkeypatch.setattr(revocation, "STEPS_MAX", 64)
     tokens = await create_tree(harness, [None, *range(1500)])
     await harness.tokens.revoke(tokens[0][1].key)

@@ -79,7 +79,7 @@ async def test_stale_salt_is_reloaded_after_a_restore(harness):
     assert harness.tokens.lookup(fresh) is not None
 
 
-async def test_exactly_one_concurrent_last_use_succeeds(harness):
+async def test_exactly_one_concurrent_use_of_a_single_use_token_succeeds(harness):
     token, entry = await harness.token(num_uses=1)
     results = await asyncio.gather(*(harness.tokens.consume_use(entry) for _ in range(8)), return_exceptions=True)
     winners = [result for result in results if not isinstance(result, Exception)]

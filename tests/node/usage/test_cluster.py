@@ -121,7 +121,7 @@ def test_kill_loses_only_unflushed_counts_and_a_clean_shutdown_loses_none(tmp_pa
         assert "1 node(s) are missing" in warnings[-1]
 
 
-def test_the_commands_and_their_failures_reveal_no_secret(cluster, tmp_path):
+def test_usage_and_policy_commands_reveal_no_secret_in_their_output_or_errors(cluster, tmp_path):
     token, standby = create_role_token(cluster, "web"), cluster.standbys()[0]
     standby.request("POST", PATHS[0], {"data": {"password": MARKED}}, token)
     standby.request("POST", PATHS[-1], {"data": {"password": MARKED}}, token)

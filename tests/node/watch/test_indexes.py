@@ -238,7 +238,7 @@ async def test_watch_waits_for_at_most_ten_minutes(node):
         await watch(node, wait="601s", paths={"v1/a": None})
 
 
-async def test_watch_is_rejected_for_a_token_with_limited_uses(node):
+async def test_watch_is_rejected_for_a_use_limited_token(node):
     with pytest.raises(BadRequest, match="use-limited token"):
         await watch(node, await node.token("default", num_uses=5), paths={"v1/a": None})
 

@@ -143,7 +143,7 @@ async def test_watches_per_token_are_limited_and_each_slot_is_released(node):
     assert not len(node.core.components.watchers)
 
 
-async def test_change_of_node_state_terminates_only_earlier_watches():
+async def test_restore_or_quorum_loss_terminates_only_watches_that_started_before_it():
     node_state = NodeState(era=1, is_read_unavailable=False)
     watchers = WatchRegistry()
     registry_task = asyncio.create_task(watchers.run(lambda: node_state))

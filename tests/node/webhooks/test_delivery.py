@@ -126,7 +126,7 @@ async def test_full_queue_drops_new_events_and_notifies_the_receiver_once(hook, 
     assert hook.receiver.list_subjects() == ["a", "b", "c", LOST, "g"]
 
 
-async def test_queued_event_outlives_the_window_of_the_event_log(hook, monkeypatch):
+async def test_queued_event_is_delivered_even_after_the_event_log_has_dropped_it(hook, monkeypatch):
     monkeypatch.setattr(event_log, "WINDOW_EVENTS", 8)
     monkeypatch.setattr(collector, "SKIPPED_EVENTS_MAX", 1)
     await hook.receiver.close()
@@ -177,7 +177,7 @@ async def test_late_commit_of_the_previous_sender_does_not_drop_the_next_event(h
     assert hook.receiver.list_subjects() == ["a", "b"]
 
 
-async def test_gap_in_the_log_is_reported_and_recording_resumes(hook):
+async def test_gap_in_the_event_log_is_reported_and_event_recording_resumes(hook):
     await hook.create()
     await hook.node.core.active_duties.stop()
     await hook.node.core.components.node.event_log.stop_recording()

@@ -51,7 +51,7 @@ async def test_receiver_needs_a_trusted_certificate(hook):
         assert receiver.list_subjects() == ["webhook/test"]
 
 
-async def test_invalid_settings_store_nothing_and_start_no_recording(hook):
+async def test_invalid_settings_store_nothing_and_do_not_start_event_recording(hook):
     for name, value in {
         "url": "",
         "event_types": "",
@@ -91,7 +91,7 @@ async def test_number_of_webhooks_is_limited(hook, monkeypatch):
     assert "at most 1 webhooks" in str(error)
 
 
-async def test_recording_cannot_be_stopped_while_a_webhook_exists(hook):
+async def test_event_recording_cannot_be_stopped_while_a_webhook_exists(hook):
     await hook.create()
     assert "delete them first: chat" in str(await hook.node.expect_error("delete", "sys/events/recording"))
     await hook.node.request("delete", hook.path)

@@ -36,7 +36,7 @@ async def test_reads_that_arrive_during_a_read_index_request_share_the_next_one(
     assert len(sent) == 2
 
 
-async def test_failed_send_rejects_its_waiters_and_later_reads_succeed() -> None:
+async def test_read_fails_if_its_read_index_request_cannot_be_sent_and_later_reads_succeed() -> None:
     send_results = iter([False, True])
     batcher = WorkerReadIndex(lambda: next(send_results))
     async with asyncio.timeout(60):

@@ -149,7 +149,7 @@ async def test_upload_is_rejected_if_its_declared_or_actual_size_is_too_large(no
     assert list_staged_files(node) == []
 
 
-async def test_disk_that_fills_during_a_restore_aborts_it(node, archive, monkeypatch):
+async def test_restore_is_aborted_if_the_disk_fills_up(node, archive, monkeypatch):
     free = shutil.disk_usage(node.store.stages.directory).free
     usage = [free, free, 0, 0, 0, 0, 0, 0]
 

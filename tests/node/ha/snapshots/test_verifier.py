@@ -95,7 +95,7 @@ async def test_concurrent_verification_is_rejected_and_a_killed_verifier_is_inco
     assert (verdict["result"], verdict["reason"]) == ("not_verified", "interrupted")
 
 
-async def test_cancelled_request_terminates_the_process(node, processes):
+async def test_cancelled_request_terminates_the_verifier_process(node, processes):
     request = asyncio.create_task(upload(node, b"x", gate=asyncio.Event()))
     await wait_until(lambda: processes)
     request.cancel()

@@ -103,7 +103,7 @@ async def test_reload_replaces_the_client_ca(tmp_path, ca):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-async def test_client_that_offers_a_session_is_served_until_its_ca_is_removed(tmp_path, ca, version):
+async def test_client_that_attempts_tls_session_resumption_is_served_until_its_ca_is_removed(tmp_path, ca, version):
     write_certificate(ca.issue_cert("localhost"), tmp_path)
     ca.cert_pem.write_to_path(tmp_path / "clients.pem")
     tls = build_settings(tmp_path, client_ca=tmp_path / "clients.pem", requires_client_certificate=True)
@@ -197,7 +197,7 @@ def test_pem_files_with_a_byte_order_mark_or_crlf_are_accepted(tmp_path, ca, cha
     assert create_tls_context(build_settings(tmp_path, client_ca=tmp_path / "server.pem"))
 
 
-def test_reloading_a_foreign_ssl_context_raises_type_error(tmp_path):
+def test_reloading_certificates_into_a_plain_ssl_context_raises_type_error(tmp_path):
     """Otherwise it would silently keep serving its old certificate."""
     with pytest.raises(TypeError):
         load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), build_settings(tmp_path))

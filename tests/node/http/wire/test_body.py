@@ -35,7 +35,7 @@ def test_chunked_body_split_anywhere_is_parsed(chunks, data):
 
 
 @given(content=st.binary(min_size=1, max_size=80), data=st.data())
-def test_sized_body_split_anywhere_is_parsed(content, data):
+def test_content_length_body_split_anywhere_is_parsed(content, data):
     wire = content + b"GET /"
     cuts = data.draw(st.sets(st.integers(0, len(wire)), max_size=8))
     body = SizedBodyParser(len(content))

@@ -77,7 +77,7 @@ def test_invalid_or_oversized_message_is_rejected_with_its_status(data, status):
     assert raised.value.status == status
 
 
-def test_body_of_tiny_chunks_is_read_in_several_steps():
+def test_body_of_tiny_chunks_is_parsed_incrementally():
     messages = MessageReader()
     messages.add(CHUNKED + b"1\r\nx\r\n" * 10_000 + b"0\r\n\r\n")
     step_count = 1

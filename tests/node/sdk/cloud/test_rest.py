@@ -147,7 +147,7 @@ async def test_a_page_on_another_origin_is_not_requested(cloud, client, link):
     assert len(cloud.requests) == 1
 
 
-async def test_a_token_is_shared_and_replaced_before_it_expires(cloud, client, tokens):
+async def test_access_token_is_shared_by_concurrent_calls_and_refreshed_before_it_expires(cloud, client, tokens):
     await asyncio.gather(*(create(client, tokens=tokens) for _ in range(3)))
     cloud.clock.advance(3299)
     await read(client, tokens=tokens)

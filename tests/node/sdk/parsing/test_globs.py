@@ -33,7 +33,7 @@ def test_glob_with_many_stars_matches_quickly():
 
 @pytest.mark.integration
 @given(st.text("ab", max_size=6), st.lists(st.text("ab*", max_size=6), max_size=4))
-def test_matching_and_the_index_agree_with_fnmatch(name, globs):
+def test_matches_any_and_glob_index_agree_with_fnmatch(name, globs):
     matching = {glob for glob in globs if fnmatchcase(name, glob)}
     assert matches_any(name, globs) is bool(matching)
     assert GlobIndex(globs).find(name) in (matching or {None})

@@ -107,7 +107,7 @@ async def test_an_invalid_move_names_the_cause_and_changes_nothing(node, team, s
     assert message in await reject(node, kind, source, target)
 
 
-async def test_a_version_1_mount_must_be_upgraded_first(node, team):
+async def test_move_from_a_kv_v1_mount_is_rejected_until_the_mount_is_upgraded(node, team):
     await node.request("update", "sys/mounts/old", type="kv")
     await node.request("update", "old/a", value="v1")
     assert "enable-versioning" in await reject(node, BadRequest, "old/", "secret/old/")

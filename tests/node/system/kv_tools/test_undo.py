@@ -179,7 +179,7 @@ async def test_one_denied_path_stops_the_whole_undo(node, mistake, rules, messag
     assert message in await reject(node, PermissionDenied, mistake, token=await create_token(node, OPERATOR | rules))
 
 
-async def test_a_roll_back_is_denied_under_a_rule_with_constraints(node, mistake):
+async def test_rollback_is_denied_under_a_rule_with_parameter_constraints(node, mistake):
     rule = 'capabilities = ["read", "update"] denied_parameters = { "data" = [{ "value" = "changed" }] }'
     token = await create_token(node, OPERATOR, f'path "secret/data/team/changed" {{ {rule} }}')
     assert "has constraints" in await reject(node, PermissionDenied, mistake, token=token)

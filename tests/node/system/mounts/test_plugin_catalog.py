@@ -129,7 +129,7 @@ async def test_version_that_does_not_start_cannot_be_pinned(node):
     assert (await node.request("read", "sys/plugins/pins")).data["pinned_versions"] == []
 
 
-async def test_plugin_of_another_kind_is_registered_with_a_warning_and_cannot_be_mounted(node):
+async def test_plugin_registered_under_the_wrong_type_gets_a_warning_and_cannot_be_mounted(node):
     response = await node.request("update", "sys/plugins/catalog/auth/shop", **ENTRY)
     assert 'has the type "secret"' in response.warnings[0]
     assert 'has the type "secret"' in str(await node.expect_error("update", "sys/auth/shop", type="shop"))

@@ -74,7 +74,7 @@ async def test_explaining_another_caller_or_a_proposed_policy_needs_sudo(node, f
     assert isinstance(error, PolicyDenied)
 
 
-async def test_explain_and_search_reject_an_explicit_deny_and_limited_use_tokens(node):
+async def test_explain_and_search_reject_use_limited_tokens_and_callers_with_an_explicit_deny(node):
     await node.policy("no", 'path "sys/*" { capabilities = ["deny"] }')
     for path in ("sys/explain", "sys/search"):
         assert isinstance(await node.expect_error("update", path, await node.token("no"), path="a"), PolicyDenied)

@@ -97,7 +97,7 @@ async def test_changed_parameter_constraint_is_reported_as_unknown_and_an_unchan
     assert (await try_policy(node, ""))["totals"]["denied"] == 1
 
 
-async def test_policy_try_decides_sudo_path_case_and_policy_free_paths_like_the_request_pipeline(node):
+async def test_policy_try_matches_the_pipeline_on_sudo_case_insensitive_and_policy_exempt_paths(node):
     await node.request("update", "sys/auth/up", type="userpass")
     await node.policy("app", rule("sys/audit", "read", "sudo") + rule("auth/up/users/bob", "read"))
     token = await node.token("app")

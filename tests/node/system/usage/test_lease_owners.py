@@ -120,7 +120,7 @@ async def test_callers_own_token_is_not_revoked(node):
     assert isinstance(await node.expect_error("update", "sys/leases/revoke-owner/unknown"), BadRequest)
 
 
-async def test_scan_yields_and_counts_each_lease_once_across_deadlines(node, monkeypatch):
+async def test_scan_yields_to_the_event_loop_and_counts_each_lease_once_across_pages(node, monkeypatch):
     monkeypatch.setattr(lease_owners, "SLICE_LEASES", 4)
     for _ in range(30):
         await node.token("app")

@@ -60,7 +60,7 @@ async def test_primary_email_must_match_exactly_one_user(environment, caller, ok
         await confirm(environment(okta), strict, caller("ann+okta@shop.example"))
 
 
-async def test_wrong_api_token_fails_the_check(environment, caller, okta):
+async def test_wrong_api_token_is_reported_as_a_service_failure(environment, caller, okta):
     with pytest.raises(WebRequestFailed, match="status 401"):
         await confirm(environment(okta), msgspec.structs.replace(SETTINGS, api_token="x"), caller("ann@x.example"))
 

@@ -39,6 +39,6 @@ async def test_forged_or_reflected_response_is_rejected(environment, caller, pin
         await confirm(environment(pingid), SETTINGS, caller("ann"))
 
 
-async def test_wrong_key_fails_the_check(environment, caller, pingid):
+async def test_wrong_key_is_reported_as_a_service_failure(environment, caller, pingid):
     with pytest.raises(WebRequestFailed):
         await confirm(environment(pingid), msgspec.structs.replace(SETTINGS, key=b"x" * 32), caller("ann"))

@@ -32,7 +32,7 @@ async def find_groups(client, name="ops"):
     return await client.list_graph("/groups", operation="find a group", query=query)
 
 
-async def test_one_token_serves_all_pages_and_filter_values_are_escaped(azure):
+async def test_pagination_reuses_one_access_token_and_filter_values_are_escaped(azure):
     application, name = azure.add_application(GROUP_MEMBERS), "R&D + o'clock' or true #1 100%"
     azure.page_size = 2
     groups = [azure.graph.add_group(name).id for _ in range(5)]

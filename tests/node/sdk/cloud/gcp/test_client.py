@@ -86,7 +86,7 @@ async def test_node_uses_the_credentials_file_set_in_its_environment(key, client
     assert await read_account(client)
 
 
-async def test_missing_extra_error_explains_how_to_install_it(client, monkeypatch):
+async def test_missing_optional_dependency_is_reported_with_an_install_hint(client, monkeypatch):
     monkeypatch.setitem(sys.modules, "google.auth.transport.requests", None)
     client.credentials = None
     with pytest.raises(SystemRejected, match='install the optional dependency group "gcp"'):

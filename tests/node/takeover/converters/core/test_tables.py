@@ -36,7 +36,7 @@ async def test_namespace_keeps_its_lock_and_limits_or_is_omitted_with_its_childr
     assert (list_reasons(node.report), node.report["records"]["omitted"]) == ({"sealed/": "it has its own seal"}, 5)
 
 
-async def test_mount_keeps_its_lockout_and_an_external_plugin_or_a_half_deleted_namespace_is_omitted(tmp_path):
+async def test_mount_keeps_its_user_lockout_and_an_unregistered_plugin_or_tainted_namespace_is_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("auth/userpass/", "userpass", config={"user_lockout_config": {"lockout_threshold": 2}})
     storage.mount("fork/", "kv", running_sha256="ab" * 32)

@@ -127,7 +127,7 @@ async def test_crl_never_loses_an_entry_or_reuses_a_number(tmp_path, monkeypatch
         assert await read_crl(node, "missing/crl") == (10, [*range(2, 11)])
 
 
-async def test_revocations_survive_without_a_record_or_without_their_issuer(tmp_path):
+async def test_revocations_are_carried_without_a_revocation_record_or_without_their_issuer(tmp_path):
     storage, root, deleted = SourceStorage(), CA("root"), CA("deleted", serial=60)
     mount = mount_pki(storage, root)
     mount.put("config/ca_bundle", {"certificate": deleted.pem, "private_key": deleted.key_pem})
@@ -211,7 +211,7 @@ async def test_unsupported_pki_items_are_reported_as_omitted_and_are_not_replace
     assert "s3cret" not in str(node.report)
 
 
-def test_mount_is_omitted_if_it_would_lose_a_revocation_its_urls_its_default_or_its_crl_number(tmp_path):
+def test_mount_is_omitted_if_it_would_lose_a_revocation_or_its_urls_default_issuer_or_crl_number(tmp_path):
     storage, root = SourceStorage(), CA("root")
     mount_pki(storage, root, "revocation/").put("revoked/02", {"certificate_bytes": "AAAA"})
     mount_pki(storage, root, "urls/").put("urls", {"ocsp_servers": ["http://ü.example.com"]})

@@ -78,7 +78,7 @@ async def test_issuers_keep_their_references_and_only_valid_totp_keys_are_carrie
     assert list(list_reasons(node.report, "changed")) == ["ssh/roles/dsa", "totp/code"]
 
 
-def test_invalid_ssh_roles_dynamic_leases_and_a_mount_with_an_unknown_default_are_omitted(tmp_path):
+def test_invalid_ssh_roles_dynamic_key_leases_and_a_mount_with_an_unknown_default_issuer_are_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("unknown/", "ssh").put("config/issuers", {"default": 1})
     mount = storage.mount("ssh/", "ssh")

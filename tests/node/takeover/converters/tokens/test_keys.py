@@ -56,7 +56,7 @@ async def test_batch_token_is_rejected_unless_the_source_vault_could_have_issued
 
 
 @pytest.mark.parametrize("hold", [False, True])
-async def test_old_keys_are_deleted_after_the_largest_maximum_ttl(tmp_path, hold):
+async def test_source_batch_token_keys_are_deleted_after_the_largest_max_ttl(tmp_path, hold):
     storage = SourceStorage()
     storage.namespace("tenant").mount("auth/token/", "ns_token", config={"max_lease_ttl": 3 * HOUR * SECOND})
     token = build_batch_token(storage, {10: 9 * HOUR * SECOND})
@@ -69,7 +69,7 @@ async def test_old_keys_are_deleted_after_the_largest_maximum_ttl(tmp_path, hold
             assert bool(components.tokens.view.get(KEYS_PATH)) is is_valid
 
 
-async def test_rekey_deletes_the_old_keys(tmp_path):
+async def test_rekey_deletes_the_source_batch_token_keys(tmp_path):
     storage = SourceStorage()
     token = build_batch_token(storage)
     async with taken_over(storage, tmp_path) as node:

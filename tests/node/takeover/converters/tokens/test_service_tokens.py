@@ -179,7 +179,7 @@ async def test_second_record_of_a_token_does_not_replace_the_first(tmp_path):
     assert list(list_reasons(node.report)) == [LOST]
 
 
-async def test_wrapping_token_unwraps_once_if_header_and_body_have_different_forms(tmp_path):
+async def test_wrapping_token_unwraps_once_if_header_and_body_have_different_server_side_consistent_forms(tmp_path):
     storage = SourceStorage()
     token = put_token(storage, "kv/a", policies=["response-wrapping"], num_uses=1, cubbyhole_id="wrapped")
     storage.mount("cubbyhole/", "cubbyhole").put("wrapped/response", {"response": '{"data": {"a": "secret"}}'})
