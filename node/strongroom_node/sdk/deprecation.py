@@ -135,7 +135,10 @@ def renamed_parameters(**successors: str) -> Callable[[F], F]:
 
 
 def renamed_fields(**successors: str) -> Callable[[C], C]:
-    """Keep the old names of a class's fields, as keywords of its constructor and as read-only attributes."""
+    """Keep the old names of a class's fields, as keywords of its constructor and as read-only attributes.
+
+    Do not use it for a class that plugins extend: the constructor of a dataclass subclass would reject the old keyword.
+    """
 
     def decorate(cls: C) -> C:
         cls.__init__ = renamed_parameters(**successors)(cls.__init__)

@@ -3,12 +3,12 @@
 import base64
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.spelling import fold_name
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
@@ -37,7 +37,6 @@ class FieldInvalid(ValueError):
     """The value does not fit the field."""
 
 
-@renamed_fields(of="values_from")
 @dataclass(frozen=True, slots=True)
 class Field:
     """One declared input of a path: its description, its default, and whether it is required.
@@ -62,13 +61,15 @@ class Field:
     choices: tuple[Any, ...] = ()
     max_length: int = LENGTH_MAX
     max_items: int = ITEMS_MAX
-    values_from: str = ""
+    of: str = ""
+    """The released name of `values_from`. It is a field, because dataclass subclasses generate their `__init__`."""
     common: bool = False
     base64: bool = False
     ignores_null: bool = False
     label: str = ""
     options: tuple[str, ...] = ()
     syntax: str = ""
+    values_from: str = field(default="", kw_only=True)
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False

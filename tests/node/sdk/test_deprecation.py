@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.api import Engine, EngineType, Field, Path, Records, Text, TokenParams, Where
+from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams, Where
 from strongroom_node.sdk.cloud.aws.client import AWS
 from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
@@ -136,7 +136,6 @@ def test_every_moved_module_is_importable_under_its_old_name_without_a_file():
         (Path, ["roles"], "unrecorded", "unaudited_fields", frozenset({"key"})),
         (Path, ["roles"], "opaque", "hides_captures", True),
         (EngineType, ["notes", ""], "make", "create", Engine),
-        (Field, [], "of", "values_from", "roles"),
     ],
 )
 def test_deprecated_field_works_as_keyword_and_attribute_and_warns_at_the_caller(
@@ -183,6 +182,11 @@ def test_deprecated_enum_member_is_listed_and_warns_at_the_caller(name, member):
 
 def test_star_import_of_the_api_includes_its_deprecated_names():
     assert run_import("from strongroom_node.sdk.api import *")["WebFailed"] is WebRequestFailed
+
+
+def test_star_import_of_the_web_package_includes_its_deprecated_names():
+    with pytest.warns(DeprecationWarning, match="WebFailed is deprecated"):
+        assert run_import("from strongroom_node.sdk.web import *")["WebFailed"] is WebRequestFailed
 
 
 def test_renamed_field_keeps_its_position():

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 __all__ = [
     "INTERNAL_ADDRESS_MESSAGE",
     "WebClient",
+    "WebFailed",
     "WebRequestFailed",
     "WebResponse",
     "create_tls_context",
