@@ -48,7 +48,7 @@ class EntryPipeline:
         self._raft = raft
         self._configuration = configuration
         self._disks = disks
-        self._restoration = restore_coordinator
+        self._restore_coordinator = restore_coordinator
         self._followers = followers
         self._reads = reads
         self._wake = wake
@@ -98,7 +98,7 @@ class EntryPipeline:
         data, _, term = self._context.journal.entry_at(index)
         is_restore = data[0] == KIND_RESTORE
         if is_restore:
-            self._restoration.before_apply()
+            self._restore_coordinator.before_apply()
         self._context.machine.apply(index, term, data[0], data[1:])
         self._raft.applied_index = index
         if is_restore:

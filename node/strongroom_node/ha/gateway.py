@@ -43,7 +43,7 @@ INDEX_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the index that its client requires."""
 
 _NEEDS_ACTIVE_NODE: Final = frozenset({Where.DEFAULT, Where.ACTIVE})
-_OWN: Final = Where.LOCAL
+_LOCAL: Final = Where.LOCAL
 _RETRY_SECONDS: Final = 0.05
 _NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
@@ -389,4 +389,4 @@ def _is_read_only(request: Request) -> bool:
 
 def _is_node_local(request: Request) -> bool:
     """Return whether every node serves the request's path itself."""
-    return request.declaration is not None and request.declaration.where is _OWN
+    return request.declaration is not None and request.declaration.where is _LOCAL

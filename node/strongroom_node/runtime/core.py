@@ -84,7 +84,7 @@ class Core:
             partial(settings.read, "audited-headers"),
             self._send_audit_links,
             now,
-            host.audit_rules,
+            host.audit_restrictions,
         )
         self.namespaces = NamespaceTree(self._create_services(settings, monotonic))
         root = self.namespaces.root

@@ -30,7 +30,7 @@ class HostServices:
     metrics: Metrics = field(default_factory=Metrics)
     buckets: RateLimitBuckets = field(default_factory=RateLimitBuckets)
     """Rate limit counters, shared by all processes of the node."""
-    audit_rules: DeviceRestrictions = field(default_factory=DeviceRestrictions)
+    audit_restrictions: DeviceRestrictions = field(default_factory=DeviceRestrictions)
     unsealed_loops: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
     """Loops that run while the node is unsealed."""
     in_flight: Callable[[], dict[str, Any]] = dict

@@ -39,7 +39,7 @@ from strongroom_node.server.listeners import (
 from strongroom_node.server.plan import (
     WILDCARDS,
     ServerPlan,
-    build_audit_rules,
+    build_audit_restrictions,
     build_core_config,
     build_metrics_settings,
     get_storage_directory,
@@ -157,7 +157,7 @@ class ServerNode:
         return HostServices(
             metrics=self.metrics,
             buckets=RateLimitBuckets() if shared_memory is None else shared_memory.buckets,
-            audit_rules=build_audit_rules(self.config, self.options),
+            audit_restrictions=build_audit_restrictions(self.config, self.options),
             unsealed_loops={} if shared_memory is None else {"workers": self._run_workers},
             in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
             log_levels=self._log.levels,
@@ -333,7 +333,7 @@ class ServerNode:
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
         for setting in reload_plan.needs_restart:
             _log.warning("changed setting requires a restart", setting=setting)
-        self.core.audit_manager.reload(build_audit_rules(self.config, self.options))
+        self.core.audit_manager.reload(build_audit_restrictions(self.config, self.options))
         is_success = all((self._seal_reloader.reload(self.config.seals), self._reload_listeners()))
         self._certificate_renewer.wake()
         _log.info("configuration reloaded", changed=",".join(reload_plan.changed))

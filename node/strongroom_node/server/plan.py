@@ -127,7 +127,7 @@ def get_storage_directory(config: ServerConfig) -> Path | None:
     return None if storage is None or not storage.path else Path(storage.path)
 
 
-def build_audit_rules(config: ServerConfig, options: ServerOptions) -> DeviceRestrictions:
+def build_audit_restrictions(config: ServerConfig, options: ServerOptions) -> DeviceRestrictions:
     """Build the declared audit devices, and the restrictions on those that are enabled through the API."""
     directories = [Path(directory) for directory in config.audit_file_dirs]
     if not directories:

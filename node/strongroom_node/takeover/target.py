@@ -63,7 +63,7 @@ class TargetStore:
         self.barrier = barrier = Barrier(store, self._log, now)
         barrier.record_cache = RecordCache(_CACHE_BYTES_MAX)
         host = HostServices()
-        audit = AuditManager(barrier, None, dict, _reject_external_change, now, host.audit_rules).broker
+        audit = AuditManager(barrier, None, dict, _reject_external_change, now, host.audit_restrictions).broker
         self._services = NodeServices(
             barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_external_change, now
         )

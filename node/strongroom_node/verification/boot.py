@@ -48,7 +48,7 @@ async def _boot(
 ) -> None:
     host = HostServices()
     config = CoreConfig()
-    audit = AuditManager(barrier, None, dict, _reject_as_standby, time.time, host.audit_rules).broker
+    audit = AuditManager(barrier, None, dict, _reject_as_standby, time.time, host.audit_restrictions).broker
     services = NodeServices(
         barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_as_standby
     )

@@ -13,7 +13,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.server.diagnosis.machine import check_audit_stanzas
-from strongroom_node.server.plan import build_audit_rules
+from strongroom_node.server.plan import build_audit_restrictions
 from strongroom_node.server.preflight import check_audit_files
 
 BASE = 'storage "inmem" {}\nlistener "tcp" { tls_disable = true }\n'
@@ -34,13 +34,15 @@ def load(tmp_path):
 
 @pytest.fixture
 def rules(load):
-    return lambda text: build_audit_rules(load(text).config, ServerOptions())
+    return lambda text: build_audit_restrictions(load(text).config, ServerOptions())
 
 
 @pytest.fixture
 async def node(rules, tmp_path, monkeypatch):
     monkeypatch.setattr(delivery, "DELIVERY_DELAY_SECONDS", 0)
-    async with running_node(host=HostServices(audit_rules=rules(format_stanza(tmp_path / "logs/a.log")))) as node:
+    async with running_node(
+        host=HostServices(audit_restrictions=rules(format_stanza(tmp_path / "logs/a.log")))
+    ) as node:
         yield node
 
 

@@ -26,7 +26,7 @@ def read_audit_entries(file: Path) -> list[dict[str, Any]]:
 async def run_audited_node(folder: Path):
     """Run an in-process node with a file audit device in a directory."""
     async with running_node(
-        host=HostServices(audit_rules=DeviceRestrictions(directories=AllowedDirectories((folder,))))
+        host=HostServices(audit_restrictions=DeviceRestrictions(directories=AllowedDirectories((folder,))))
     ) as node:
         await node.request("update", "sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
         yield node

@@ -31,7 +31,7 @@ class FollowerReplication:
         self._raft = raft
         self._configuration = configuration
         self._elections = elections
-        self._restoration = restore_coordinator
+        self._restore_coordinator = restore_coordinator
         self._reads = reads
         self._deferred_ack = deferred_ack
         self.verified = (0, 0)
@@ -57,7 +57,7 @@ class FollowerReplication:
         if not self.accept_leader(peer, message.term, message.round):
             return
         context, raft = self._context, self._raft
-        message = self._restoration.truncate_unstaged(peer, message)
+        message = self._restore_coordinator.truncate_unstaged(peer, message)
         if context.space.is_full and message.entries:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())

@@ -32,7 +32,7 @@ class LeaderReplication:
         self._configuration = configuration
         self._disks = disks
         self._catchup = catchup
-        self._restoration = restore_coordinator
+        self._restore_coordinator = restore_coordinator
         self.reads = LeaderReads()
         self._round = 0
         self._last_sent_indexes = (0, 0)  # last index and commit index of the last round
@@ -61,7 +61,7 @@ class LeaderReplication:
         for peer, progress in configuration.progress.items():
             if peer in configuration.connected and configuration.may_send(peer):
                 self.send_entries(peer, progress)
-                self._restoration.send(peer, progress, self._round)
+                self._restore_coordinator.send(peer, progress, self._round)
 
     def begin_round(self) -> None:
         """Start a new round and assign the waiting reads to it."""
@@ -79,7 +79,7 @@ class LeaderReplication:
         while True:
             start = progress.next_index
             entries = journal.entries_from(start, BATCH_BYTES, BATCH_ENTRIES) if progress.may_send else ()
-            entries = self._restoration.filter_sendable(peer, entries)
+            entries = self._restore_coordinator.filter_sendable(peer, entries)
             term = journal.term_at(start - 1)
             if term is None:
                 raise LogDiverged(f"entry {start - 1} for {peer} is not in the log")
@@ -97,7 +97,7 @@ class LeaderReplication:
         journal = self._context.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
         may_send = progress.may_send and self._configuration.may_send(peer)
-        if has_more and may_send and self._restoration.may_send(peer, progress.next_index):
+        if has_more and may_send and self._restore_coordinator.may_send(peer, progress.next_index):
             self.send_entries(peer, progress)
 
     # Responses

@@ -98,7 +98,7 @@ def _create_temporary_core(node: Core) -> Core:
         create_core,
         seal=node.seal_manager.key_store.seal,
         config=replace(node.config, data_directory=directory),
-        host=HostServices(audit_rules=node.audit_manager.restrictions),
+        host=HostServices(audit_restrictions=node.audit_manager.restrictions),
     )
     if isinstance(node.store, RaftStore) and directory is not None:
         store = open_raft_store(directory, node.store.settings)

@@ -54,14 +54,14 @@ PARTIAL_BATCH_SECRETS: Final = 200
 """Secrets per transaction of a partial undo, which need not be atomic: about 10 ms."""
 PROBLEMS_LISTED_MAX: Final = 1000
 
-_STEP_ACCESSES: Final = {
+_ACCESSES_BY_ACTION: Final = {
     VersionAction.ROLL_BACK: (Operation.UPDATE, "data"),
     VersionAction.UNDELETE: (Operation.UPDATE, "undelete"),
     VersionAction.DELETE: (Operation.DELETE, "data"),
 }
 _READ_ACCESS: Final = (Operation.READ, "data")
 _METADATA_ACCESS: Final = (Operation.UPDATE, "metadata")
-_RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _STEP_ACCESSES[VersionAction.UNDELETE])
+_RESTORE_ACCESSES: Final = ((Operation.CREATE, "data"), _ACCESSES_BY_ACTION[VersionAction.UNDELETE])
 _PROBLEM_TEXTS: Final = {
     UndoProblem.DESTROYED: "the version at that time was destroyed; a snapshot may contain it",
     UndoProblem.TRIMMED: "the version at that time was trimmed by max_versions; a snapshot may contain it",
@@ -253,9 +253,9 @@ class FolderUndo:
         if plan.action is VersionAction.ROLL_BACK and not plan.is_from_snapshot and secret is not None:
             version = secret.get_version(plan.version)
             if version is not None and version.is_deleted(self._location.engine.now()):
-                accesses.append(_STEP_ACCESSES[VersionAction.UNDELETE])
+                accesses.append(_ACCESSES_BY_ACTION[VersionAction.UNDELETE])
         if plan.action:
-            accesses.append(_STEP_ACCESSES[plan.action])
+            accesses.append(_ACCESSES_BY_ACTION[plan.action])
         if plan.restores_metadata or (plan.restore_source and secret is not None and secret.has_own_metadata()):
             accesses.append(_METADATA_ACCESS)
         return list(dict.fromkeys(accesses))

@@ -8,7 +8,7 @@ from strongroom_node.audit.hashing import SALT_BYTES_MAX
 from strongroom_node.audit.options import parse_entry_format
 from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, create_device, require_free_path
 from strongroom_node.config.options import ServerOptions
-from strongroom_node.server.plan import build_audit_rules
+from strongroom_node.server.plan import build_audit_restrictions
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -54,7 +54,7 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
 
 def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
     """Raise Omitted unless the new server's configuration allows a device. Its options may hold a password."""
-    rules = build_audit_rules(namespace.conversion.config, ServerOptions())
+    rules = build_audit_restrictions(namespace.conversion.config, ServerOptions())
     device, directories = rules.resolve_device(device)
     if not 0 < len(device.salt) <= SALT_BYTES_MAX:
         raise Omitted("its salt has an unsupported size")
