@@ -29,7 +29,7 @@ class FakeService:
         self.is_away = False
         self.disconnects = 0
 
-    async def request(self, method, url, *, headers=None, body=None, seconds=10.0):
+    async def request(self, method, url, *, headers=None, body=None, timeout_seconds=10.0):
         if self.is_away:
             raise WebRequestFailed("cannot connect: connection refused")
         if self.disconnects:
