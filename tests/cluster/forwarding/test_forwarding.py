@@ -193,10 +193,10 @@ async def test_timeout_is_an_unknown_outcome_and_cancels_the_handler(
     active: ActiveNode, standby: ForwardSender
 ) -> None:
     """Both nodes enforce the same timeout, so either can be the first to report it."""
+    await standby.forward("n1", active.address, {}, b"", 60)  # the handshake must not use up the short timeout
     with pytest.raises(ForwardOutcomeUnknown, match=r"did not respond in time|timed out on the active node"):
         await standby.forward("n1", active.address, {"do": "wait"}, b"", 0.1)
-    await wait_until(lambda: active.receiver.running == 0)
-    assert len(active.requests) == 1
+    await wait_until(lambda: len(active.requests) == 2 and active.receiver.running == 0)
 
 
 async def test_cancelled_caller_cancels_the_handler(active: ActiveNode, standby: ForwardSender) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import socket
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from support.servers.server import free_port
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.audit import delivery, manager
+from strongroom_node.audit.broker import AuditFailed
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.sdk import errors
@@ -81,7 +83,8 @@ async def test_unreachable_receiver_blocks_no_request_and_catches_up_later(node)
 async def test_unreachable_device_can_be_disabled_while_the_spool_is_full(node):
     await enable_device(node, "socket", address=f"127.0.0.1:{free_port()}", skip_test="true")
     node.core.audit_manager.spool._bytes_max = 1
-    await node.request("read", "sys/mounts")
+    with suppress(AuditFailed):  # this request fills the spool, unless a background write has already done so
+        await node.request("read", "sys/mounts")
     error = await node.expect_error("update", "secret/data/x", data={"a": "b"})
     assert "was not executed" in error.messages[0]
     assert node.core.audit_manager.writer.is_failing
