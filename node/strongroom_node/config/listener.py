@@ -212,7 +212,7 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
     if "tls_cipher_suites" in settings:
         settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, report)
     listener = ListenerConfig(
-        **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k not in _SECRET_SETTINGS}
+        **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k.lower() not in _SECRET_SETTINGS}
     )
     _check_listener(listener, block.position)
     try:

@@ -17,6 +17,12 @@ ui = true
 """
 
 
+def test_secret_listener_setting_is_omitted_in_any_case():
+    text = TEXT.replace("tls_acme_eab_mac_key", "TLS_ACME_EAB_MAC_KEY")
+    config = merge_sources([ConfigSource("f", parse_source("f", text))], {}).config
+    assert "hunter2" not in json.dumps(sanitize_config(config))
+
+
 def test_sanitized_configuration_omits_secrets():
     sanitized = sanitize_config(merge_sources([ConfigSource("f", parse_source("f", TEXT))], {}).config)
     text = json.dumps(sanitized)
