@@ -307,6 +307,7 @@ def _uses_acme(listener: ListenerConfig) -> bool:
 
 def _apply_defaults(listener: ListenerConfig) -> ListenerConfig:
     """Expand address templates, and fill in the default request size limit and cluster address (the next port)."""
+    listener = replace(listener, max_request_size=listener.max_request_size or REQUEST_BYTES_MAX)
     if listener.type == "unix":
         return listener
     address = expand_template(listener.address)
@@ -316,6 +317,5 @@ def _apply_defaults(listener: ListenerConfig) -> ListenerConfig:
         listener,
         address=f"{url_host}:{port}",
         cluster_address=expand_template(listener.cluster_address) or f"{url_host}:{port + 1}",
-        max_request_size=listener.max_request_size or REQUEST_BYTES_MAX,
         x_forwarded_for_client_cert_header=listener.x_forwarded_for_client_cert_header.strip(),
     )

@@ -69,6 +69,7 @@ def test_unknown_cipher_suite_is_rejected():
 
 def test_max_request_size_zero_is_the_default_and_negative_is_unlimited():
     assert parse_listener("tls_disable = true max_request_size = 0").max_request_size == REQUEST_BYTES_MAX
+    assert parse_listener("max_request_size = 0", "unix").max_request_size == REQUEST_BYTES_MAX
     assert parse_listener("tls_disable = true max_request_size = -1").max_request_size == -1
 
 
