@@ -293,4 +293,6 @@ def _read_response(response: http.client.HTTPResponse) -> Response:
         body = next(iter_chunks(lambda: response.read(RESPONSE_BYTES_MAX + 1)), b"")
     if len(body) > RESPONSE_BYTES_MAX:
         raise ResponseInvalid(f"the server's response is longer than {RESPONSE_BYTES_MAX} bytes")
+    if response.length:  # `read` with a size does not raise if the body is shorter than its Content-Length
+        raise ResponseInvalid("the server's response is truncated")
     return Response(response.status, dict(response.headers.items()), body)

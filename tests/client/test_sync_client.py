@@ -5,6 +5,7 @@ import os
 import socket
 import socketserver
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from http.server import ThreadingHTTPServer
 from pathlib import Path
 
@@ -251,6 +252,18 @@ def test_malformed_response_raises_response_invalid(vault: FakeVault, body: byte
     vault.add_response("GET", "a", body)
     with pytest.raises(ResponseInvalid):
         client_of(vault).call("GET", "a").json()
+
+
+@pytest.mark.parametrize("body", [b"", b"raw"])
+def test_body_shorter_than_its_content_length_is_rejected(body: bytes) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as executor:
+        client = SyncClient(Settings(address=f"http://127.0.0.1:{listener.getsockname()[1]}"), "")
+        call = executor.submit(client.call, "GET", "a")
+        with listener.accept()[0] as connection:
+            connection.recv(65536)
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n" + body)
+        with pytest.raises(ResponseInvalid, match="truncated"):
+            call.result()
 
 
 @pytest.mark.parametrize("token", ["a\nb", "a\r\nX-Evil: 1", "a\x00"])
