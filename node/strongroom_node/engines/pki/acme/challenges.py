@@ -209,7 +209,10 @@ async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) ->
     for _ in range(REDIRECTS_MAX + 1):
         status, response = await _fetch_url(url, config)
         if status // 100 == 3 and response.location:
-            url = urljoin(url, response.location)
+            try:
+                url = urljoin(url, response.location)
+            except ValueError:
+                raise ACMEProblem("connection", f"{name} redirects to a malformed URL") from None
             continue
         if status != 200 or response.body.strip() != proof.key_authorization.encode():
             raise ACMEProblem(

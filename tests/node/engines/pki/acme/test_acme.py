@@ -592,6 +592,12 @@ async def test_validation_does_not_connect_to_loopback_by_default(acme, client):
     assert acme.web.connections == 0
 
 
+async def test_redirect_to_a_malformed_url_invalidates_the_challenge(acme, client):
+    acme.web.redirect = "http://[b.test/"
+    _, order, _ = await client.order("a.test")
+    assert await complete_challenges(client, order) == ["invalid"]
+
+
 async def test_redirect_target_is_subject_to_the_address_restrictions(acme, client):
     async with running_web() as forbidden_server:
         acme.web.redirect = f"http://b.test:{forbidden_server.port}/"
