@@ -38,7 +38,7 @@ class _Request(NamedTuple):
 
 def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict[str, Any]], str]:
     """Return the distinct requests to the client's namespace, and the time of the first. Raises CommandFailed."""
-    namespace = context.flags.get_string("namespace").strip("/")
+    namespace = context.create_client(has_token=False).settings.namespace.strip("/")
     totals: dict[_Request, tuple[int, datetime]] = {}
     first_time = datetime.max.replace(tzinfo=UTC)
     malformed_count = 0

@@ -19,6 +19,12 @@ def is_namespace_missing(token: str, cause: BaseException | None) -> bool:
     return _NAMESPACE_TOKEN.fullmatch(token) is not None and not getattr(cause, "namespace", "").strip("/")
 
 
+def find_listing_operation(url: str) -> str:
+    """Return `list` or `scan` if the query of a URL selects that operation, or else an empty string."""
+    query = parse_qs(urlsplit(url).query)
+    return next((operation for operation in ("list", "scan") if query.get(operation) == ["true"]), "")
+
+
 def format_explain_hint(program: str, cause: BaseException | None) -> str:
     """Return the hint for a denied request after a newline, or an empty string if `policy explain` cannot help."""
     url = urlsplit(getattr(cause, "url", ""))
@@ -26,8 +32,7 @@ def format_explain_hint(program: str, cause: BaseException | None) -> str:
     is_token_invalid = any("invalid token" in message for message in getattr(cause, "errors", ()))
     if not path or not path.isprintable() or path == "sys/explain" or is_token_invalid:
         return ""
-    is_list = parse_qs(url.query).get("list") == ["true"]
-    operation = "list" if is_list else _OPERATIONS.get(getattr(cause, "method", ""), "read")
+    operation = find_listing_operation(url.geturl()) or _OPERATIONS.get(getattr(cause, "method", ""), "read")
     if denial := next(filter(None, map(_NESTED_DENIAL.match, getattr(cause, "errors", ()))), None):
         operation, path = denial.groups("")
         if not path or not path.isprintable():

@@ -4,6 +4,7 @@ import re
 from typing import Final
 
 from strongroom_client.request import Request
+from strongroom_node.cli.explain_hint import find_listing_operation
 
 CAPABILITIES_BY_METHOD: Final = {
     "GET": ["read"],
@@ -83,8 +84,8 @@ SUDO_PATHS: Final = (
 
 def build_policy(request: Request) -> str:
     """Return an HCL policy stanza that allows the request."""
-    method = "LIST" if request.method == "GET" and "list=true" in request.url.partition("?")[2] else request.method
-    capabilities = list(CAPABILITIES_BY_METHOD.get(method, ["read"]))
+    listing = find_listing_operation(request.url) if request.method == "GET" else ""
+    capabilities = [listing] if listing else list(CAPABILITIES_BY_METHOD.get(request.method, ["read"]))
     if is_sudo_path(request.path):
         capabilities.append("sudo")
     quoted_capabilities = ", ".join(f'"{capability}"' for capability in capabilities)

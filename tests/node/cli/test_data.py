@@ -238,6 +238,7 @@ def test_output_policy_prints_the_required_capabilities(strongroom) -> None:
         == 'path "sys/audit" {\n  capabilities = ["read", "sudo"]\n}\n'
     )
     assert '["list"]' in strongroom("list", "-output-policy", "x").out
+    assert '["scan"]' in strongroom("namespace", "scan", "-output-policy").out
     assert '["create", "update"]' in strongroom("write", "-output-policy", "x", "a=b").out
     assert '["patch"]' in strongroom("patch", "-output-policy", "x", "a=b").out
     assert '["delete"]' in strongroom("delete", "-output-policy", "x").out

@@ -258,6 +258,13 @@ def test_interrupted_log_stream_is_reported_by_monitor_and_debug(strongroom, vau
     assert (directory / "vault.log").read_text() == "one\nthe server's response is truncated\n"
 
 
+def test_debug_rejects_an_existing_archive_before_it_collects(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+    (tmp_path / "bundle.tar.gz").write_text("earlier")
+    outcome = strongroom("debug", "-duration=20ms", f"-output={tmp_path}/bundle")
+    assert (outcome.code, vault.paths()) == (1, [])
+    assert f"output already exists: {tmp_path}/bundle.tar.gz" in outcome.err
+
+
 def test_debug_shows_its_progress_on_a_terminal(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     vault.add_response("GET", "sys/health", {"sealed": False})
     flags = ("-duration=20ms", f"-output={tmp_path}/bundle", "-target=server-status")

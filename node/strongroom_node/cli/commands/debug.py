@@ -48,6 +48,8 @@ def _run_debug(context: Context) -> int:
     is_compressed = flags.get_bool("compress")
     archive_path = directory if directory.name.endswith(".tar.gz") else directory.with_name(directory.name + ".tar.gz")
     directory = directory.with_name(directory.name.removesuffix(".tar.gz"))
+    if is_compressed and os.path.lexists(archive_path):
+        raise UsageFailed(f"Error: output already exists: {archive_path}")
     try:
         directory.mkdir(mode=0o700, parents=True)
     except FileExistsError as error:

@@ -1,0 +1,32 @@
+"""The requests that `policy try -audit` selects from an audit log."""
+
+import json
+
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("flags", "environment", "expected_path"),
+    [
+        ((), {}, "root-secret"),
+        (("-namespace=team",), {}, "team-secret"),
+        ((), {"VAULT_NAMESPACE": "team/"}, "team-secret"),
+    ],
+)
+def test_only_the_entries_of_the_clients_namespace_are_evaluated(
+    strongroom, vault, tmp_path, flags, environment, expected_path
+):
+    entries = [
+        {
+            "type": "response",
+            "time": "2026-01-01T00:00:00Z",
+            "auth": {"policies": ["app"]},
+            "request": {"operation": "read", "client_token": "hmac", "path": path, "namespace": {"path": namespace}},
+        }
+        for namespace, path in (("", "root-secret"), ("team/", "team-secret"))
+    ]
+    log = tmp_path / "audit.log"
+    log.write_text("\n".join(map(json.dumps, entries)))
+    strongroom("policy", "try", *flags, "-delete", f"-audit={log}", "app", **environment)
+    [evaluation] = (request for request in vault.requests if request.path == "sys/policies/try")
+    assert [request["path"] for request in evaluation.json["requests"]] == [expected_path]
