@@ -37,6 +37,15 @@ _PROGRESS_INTERVAL_SECONDS: Final = 0.5
 _PROFILE_SECONDS_MAX: Final = 30.0
 
 
+def _create_output_directory(directory: Path) -> None:
+    try:
+        directory.mkdir(mode=0o700, parents=True)
+    except FileExistsError as error:
+        raise UsageFailed(f"Error: output already exists: {directory}") from error
+    except OSError as error:
+        raise UsageFailed(f"Error: {directory}: {(error.strerror or '').lower()}") from error
+
+
 def _run_debug(context: Context) -> int:
     flags = context.flags
     targets = [name for text in flags.get_list("target") for name in text.split(",")] or list(TARGETS)
@@ -50,12 +59,7 @@ def _run_debug(context: Context) -> int:
     directory = directory.with_name(directory.name.removesuffix(".tar.gz"))
     if is_compressed and os.path.lexists(archive_path):
         raise UsageFailed(f"Error: output already exists: {archive_path}")
-    try:
-        directory.mkdir(mode=0o700, parents=True)
-    except FileExistsError as error:
-        raise UsageFailed(f"Error: output already exists: {directory}") from error
-    except OSError as error:
-        raise UsageFailed(f"Error: {directory}: {(error.strerror or '').lower()}") from error
+    _create_output_directory(directory)
     duration = flags.get_int("duration") / SECOND
     intervals = {
         name: flags.get_int("metrics-interval" if name == "metrics" else "interval") / SECOND for name in POLLED_PATHS
