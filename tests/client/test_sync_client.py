@@ -261,7 +261,7 @@ def test_body_shorter_than_its_content_length_is_rejected(body: bytes) -> None:
         call = executor.submit(client.call, "GET", "a")
         with listener.accept()[0] as connection:
             connection.recv(65536)
-            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n" + body)
+            connection.sendall(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 9\r\n\r\n" + body)
         with pytest.raises(ResponseInvalid, match="truncated"):
             call.result()
 
