@@ -9,15 +9,15 @@ from strongroom_client.response import Response
 
 REASON_HEADER: Final = "X-Strongroom-Reason"
 POLL_INTERVAL_SECONDS: Final = 2.0
-"""People approve within minutes, and each poll is audited."""
+"""The interval between checks for approval. Approvals take minutes, and each poll is audited."""
 WITHDRAW_TIMEOUT_SECONDS: Final = 2.0
-"""Short, because a withdrawal delays shutdown, and a request that is not withdrawn simply expires."""
+"""The timeout for withdrawing a request. It is short because it delays shutdown, and the request expires anyway."""
 
 
 class PendingRequest(NamedTuple):
     """The handle of a request that waits for approval.
 
-    `prefix` leads from the client's namespace to the request's, if the path started with a namespace.
+    `prefix` is the request's namespace relative to the client's, such as `team/`. It is empty if they are the same.
     """
 
     token: str

@@ -32,7 +32,7 @@ from strongroom_client.token_renewer import TokenRenewer, log_error
 from strongroom_client.watcher import POLL_SECONDS_DEFAULT, Watcher
 
 RETRIES_DEFAULT: Final = 6
-"""The delays add up to between 8 and 16 seconds, which outlasts a failover."""
+"""The retries of a request. Their delays add up to between 8 and 16 seconds, which outlasts a failover."""
 
 Keys = list[str]
 
@@ -147,7 +147,7 @@ class Client(Session):
             return _parse_secret(path, await self.request("PUT", api_path, data))
         if cas is not None:
             return await self._compare_and_set(path, api_path, data, cas)
-        return _parse_version(path, await self.request("PUT", api_path, {"data": data}))
+        return _parse_kv2_write_response(path, await self.request("PUT", api_path, {"data": data}))
 
     async def list(self, path: str) -> Keys:
         """Return the names below a path, or an empty list. A name that ends in a slash has further names below it."""
@@ -220,11 +220,11 @@ class Client(Session):
         """Write with `cas`. Repeating the write is safe, because at most one attempt can match the version."""
         body = {"data": data, "options": {"cas": cas}}
         try:
-            return _parse_version(path, await self.request("PUT", api_path, body))
+            return _parse_kv2_write_response(path, await self.request("PUT", api_path, body))
         except OutcomeUnknown as error:
             unknown_outcome = error
         try:
-            return _parse_version(path, await self.request("PUT", api_path, body, idempotent=True))
+            return _parse_kv2_write_response(path, await self.request("PUT", api_path, body, idempotent=True))
         except RequestRejected as error:
             if not any("check-and-set" in message for message in error.errors):
                 raise unknown_outcome from None
@@ -267,7 +267,7 @@ def _parse_secret(path: str, response: Response, *, is_versioned: bool = False) 
     return Secret(path, envelope, data)
 
 
-def _parse_version(path: str, response: Response) -> Secret:
+def _parse_kv2_write_response(path: str, response: Response) -> Secret:
     envelope = parse_envelope(response.json())
     return Secret(path, envelope, envelope.data, envelope.data)
 

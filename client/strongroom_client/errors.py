@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 UNKNOWN_NAMESPACE = "namespace not found"
-"""The error of a 404 that concerns the request's namespace, and not its path."""
+"""The error message of a 404 that means that the request's namespace does not exist, rather than its path."""
 
 
 class ClientError(Exception):
@@ -61,9 +61,9 @@ class APIError(ClientError):
         self.errors = tuple(errors)
         self.is_raw = is_raw
         self.namespace = namespace
-        super().__init__(self._text())
+        super().__init__(self._format_message())
 
-    def _text(self) -> str:
+    def _format_message(self) -> str:
         head = "Error making API request.\n\n"
         if self.namespace:
             head += f"Namespace: {self.namespace}\n"

@@ -42,8 +42,8 @@ def write_json(value: Any, indent: str = "") -> str:
     return "".join(chunks)
 
 
-def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
-    """Append the value's JSON to `chunks`. `line` is the line break and indentation of the current level."""
+def _write_value(value: Any, chunks: list[str], indent: str, line_prefix: str) -> None:
+    """Append the value's JSON to `chunks`. `line_prefix` is the line break and indentation of the current level."""
     if isinstance(value, Number):
         chunks.append(value.text)
     elif not isinstance(value, dict | list | tuple):
@@ -52,7 +52,7 @@ def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
         chunks.append("{}" if isinstance(value, dict) else "[]")
     else:
         is_map = isinstance(value, dict)
-        inner_indent = line + indent
+        inner_indent = line_prefix + indent
         separator = ("{" if is_map else "[") + inner_indent
         for item in value:
             chunks.append(separator)
@@ -60,7 +60,7 @@ def _write_value(value: Any, chunks: list[str], indent: str, line: str) -> None:
                 chunks.append(_ENCODE_TEXT(str(item)) + (": " if indent else ":"))
             _write_value(value[item] if is_map else item, chunks, indent, inner_indent)
             separator = "," + inner_indent
-        chunks.append(line + ("}" if is_map else "]"))
+        chunks.append(line_prefix + ("}" if is_map else "]"))
 
 
 def find_unencodable_key(value: Any, name: str = "") -> str | None:

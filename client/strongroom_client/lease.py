@@ -1,4 +1,4 @@
-"""A dynamic secret that stays valid: renewed, replaced in time, and revoked at the end."""
+"""A dynamic secret that stays valid: it is renewed, replaced before it expires, and revoked on exit."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ from strongroom_client.token_renewer import log_error
 from strongroom_client.watcher import Watcher
 
 REPLACE_INTERVAL_SECONDS_MIN: Final = 1.0
-"""Prevents a busy loop that creates credentials, if each new lease is revoked at once."""
+"""The minimum time between two fetches. It prevents a busy loop if each new lease is revoked at once."""
 
 
 class Lease(Mapping[str, Any]):

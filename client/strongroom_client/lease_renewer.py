@@ -23,7 +23,7 @@ class ReplaceReason(enum.Enum):
 
 
 class LeaseRenewer:
-    """One lease. `lease_id` is empty for a secret that has a TTL but no lease, such as most certificates.
+    """Renews one lease. `lease_id` is empty for a secret that has a TTL but no lease, such as most certificates.
 
     With a `watcher`, a revocation is noticed at once instead of at the next renewal. `token` replaces the session's
     token. `threshold` is the fraction of its TTL after which a lease that cannot be renewed is replaced.

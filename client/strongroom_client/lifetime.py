@@ -5,14 +5,14 @@ from typing import Final, NamedTuple
 
 RENEW_FRACTION: Final = 2 / 3
 REPLACE_FRACTION_DEFAULT: Final = 0.9
-"""The default of `lease_renewal_threshold` in Vault's agent."""
+"""The fraction of the TTL after which a non-renewable secret is replaced: Vault Agent's `lease_renewal_threshold`."""
 
 _REPLACE_JITTER: Final = 0.05
 _RENEW_JITTER: Final = 0.05
-"""Keeps clients that started together from renewing together."""
+"""The largest fraction of the TTL by which a renewal is early, so that clients do not all renew at once."""
 
 _ROUNDING_SECONDS: Final = 1
-"""Servers round a TTL down to whole seconds, so a difference this small does not mean that it was capped."""
+"""How much shorter a renewed TTL may be without counting as capped. Servers round a TTL down to whole seconds."""
 
 
 class Lifetime(NamedTuple):
@@ -28,7 +28,7 @@ class Lifetime(NamedTuple):
         return self.granted_at + self.ttl_seconds if self.ttl_seconds > 0 else math.inf
 
     def compute_due_time(self, random: float, threshold: float = REPLACE_FRACTION_DEFAULT) -> float:
-        """Return when to act: renew by two thirds of the TTL, or else replace at `threshold` ± 0.05 of it."""
+        """Return when to renew (by 2/3 of the TTL) or, if not renewable, to replace (at `threshold` ± 0.05 of it)."""
         if self.ttl_seconds <= 0:
             return math.inf
         if self.is_renewable:

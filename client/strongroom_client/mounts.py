@@ -8,7 +8,7 @@ from strongroom_client.errors import RequestRejected
 from strongroom_client.response import Response
 
 CACHE_SECONDS: Final = 300.0
-"""Bounds how long an upgrade from KV version 1 goes unnoticed by a caller that never calls `invalidate`."""
+"""The TTL of a cached mount. Unless `invalidate` is called, an upgrade from KV version 1 goes unnoticed this long."""
 
 _KV2_PREFIXES: Final = ("data/", "metadata/", "subkeys/")
 

@@ -32,7 +32,7 @@ CONNECTIONS_DEFAULT: Final = 10
 
 STALE_RETRY_SECONDS: Final = 0.05
 STALE_RETRIES_MAX: Final = 40
-"""A 412 means that a standby has not applied a write yet, which rarely takes longer than these two seconds."""
+"""The retries after a 412, which means that a standby has not applied a write yet. That rarely takes over 2 s."""
 
 MESSAGE_LENGTH_MAX: Final = 1000
 
@@ -190,7 +190,7 @@ class Session:
         return await self.request("PUT", pending.unwrap_path, {"token": pending.token}, token=token)
 
     async def _wait_for_decision(self, pending: approval.PendingRequest, token: str) -> None:
-        """Poll until a request is approved or denied, or has expired, also through an outage."""
+        """Poll until a request is approved or denied, or has expired. Transient errors do not stop the polling."""
         deadline, body = self.clock.monotonic() + pending.ttl_seconds, {"accessor": pending.accessor}
         while self.clock.monotonic() < deadline:
             try:

@@ -22,7 +22,7 @@ class WatchState(enum.Enum):
     POLLED = enum.auto()
     """The watch is unavailable, at least for now."""
     DENIED = enum.auto()
-    """The token may not read the path. It is polled, and offered to the watch again with backoff."""
+    """The token may not read the path. The path is polled, and watching it is retried with backoff."""
 
 
 @dataclass(eq=False, slots=True)
@@ -104,8 +104,8 @@ class Subscription:
         """Wait until the path should be read: at first, after a change, or when a poll is due."""
         while True:
             fraction = _POLL_FRACTION_MIN + _POLL_FRACTION_RANGE * self._clock.random()
-            seconds = math.inf if self._entry.is_lease else self._poll_seconds * fraction
-            if await wait_for_event(self._clock, self._changed, seconds) or not self.is_watched:
+            timeout = math.inf if self._entry.is_lease else self._poll_seconds * fraction
+            if await wait_for_event(self._clock, self._changed, timeout) or not self.is_watched:
                 self._changed.clear()
                 return
 

@@ -29,7 +29,7 @@ UPLOAD_BYTES = 256 * 1024
 
 WRAP = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
-"""Default wrapping TTL for `WRAP`, whose response is useful only when wrapped. Vault's client does the same."""
+"""The default wrapping TTL for `sys/wrapping/wrap`, whose response is useful only when wrapped, as in Vault."""
 
 _APPROVAL_REQUIRED_MESSAGE = "the request was not executed: it requires approval, and this command cannot wait for it"
 
@@ -237,10 +237,10 @@ class SyncClient:
             return connection, connection.getresponse()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
-            is_final = isinstance(error, ssl.SSLError)
+            is_tls_error = isinstance(error, ssl.SSLError)
             is_eof = isinstance(error, http.client.RemoteDisconnected | http.client.IncompleteRead)
             reason = describe_failure(EOFError() if is_eof else error, request.url, describe_peer(connection))
-            raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_final) from error
+            raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_tls_error) from error
         except ValueError as error:
             connection.close()
             raise ConnectionFailed(request.method, request.url, "malformed request", is_retryable=False) from error

@@ -14,7 +14,7 @@ from strongroom_client.response import Body, ResponseEnvelope
 from strongroom_client.session import Session
 
 LOGIN_INTERVAL_SECONDS_MIN: Final = 1.0
-"""Prevents a busy loop if new tokens are invalid at once, for example because of their bound CIDRs."""
+"""The minimum time between logins. It prevents a busy loop if new tokens are unusable, as with wrong bound CIDRs."""
 
 ErrorHandler = Callable[[str, ClientError], None]
 """Receives the failed action, such as "login" or "token renewal", and its error. The action will be retried."""
@@ -26,7 +26,7 @@ def log_error(action: str, error: ClientError) -> None:
 
 
 class TokenRenewer:
-    """The token of one login method. The owner runs `run` as a task, and sets the renewer as a session's `tokens`.
+    """Keeps one login method's token valid. The owner runs `run` as a task, and sets this as a session's `tokens`.
 
     `session` sends the logins and renewals, and may differ from the one that uses the token. With `wrap_ttl`, logins
     are response-wrapped: `envelope` then has `wrap_info`, and there is no token to use or renew.
@@ -80,7 +80,7 @@ class TokenRenewer:
         """Return whether a token that got a 403 is still valid. If not, discard it and log in again."""
         checks_before = self._checks_started
         async with self._check_lock:
-            # A lookup that started after the caller's 403 holds for the caller too, unless it was cancelled.
+            # A lookup that started after the caller's 403 and has completed makes another one unnecessary.
             if token == self.token and self._last_finished_check <= checks_before:
                 self._checks_started += 1
                 try:

@@ -16,14 +16,16 @@ from strongroom_client.token_renewer import ErrorHandler, log_error
 
 WATCH_PATH: Final = "sys/watch"
 POLL_SECONDS_DEFAULT: Final = 300.0
-"""The default of `static_secret_render_interval` in Vault's agent."""
+"""The poll interval of a path that is not watched; the default of Vault Agent's `static_secret_render_interval`."""
 
 BATCH_ENTRIES_MAX: Final = 256
-"""The server's limit for one watch."""
+"""The server's limit on the paths and leases in one watch request."""
 
 WAIT_SECONDS: Final = 600
+"""How long the server waits for a change. Also the retry delay for an entry that the server cannot watch."""
+
 IDLE_SECONDS_MAX: Final = 40.0
-"""The server sends a space every 15 s, so this much silence means that the connection is dead."""
+"""The idle timeout of a watch request. The server sends a space every 15 s as a keepalive."""
 
 STABLE_SECONDS: Final = 5.0
 """A watch that lasted this long resets the backoff."""
@@ -129,7 +131,7 @@ class _Batch:
                 self._outdated.set()
 
     def reset(self) -> None:
-        """Offer every entry to the watch again, because a new token may have other permissions."""
+        """Retry watching every entry at once, because a new token may have other permissions."""
         if self._enabled:
             self._paused_until, self._failures = -math.inf, 0
             for entry in self.entries.values():
@@ -165,7 +167,7 @@ class _Batch:
                 if error.status != 403 or tokens is None or await tokens.check_token(token):
                     raise
             else:
-                # Before the result is applied, because a revoked token explains all denials.
+                # Check the token before applying the result, because a revoked token would explain all denials.
                 if _DENIED not in result["refused"].values() or tokens is None or await tokens.check_token(token):
                     self._apply(entries, result, started_at)
         except ClientError as error:
@@ -206,7 +208,7 @@ class _Batch:
                 entry.excluded_until = now + REQUEST_BACKOFF.compute_delay(entry.denials, self._clock.random())
                 entry.fall_back(WatchState.DENIED)
             elif reason is not None:
-                # Not forever: the path's mount may be moving, or the server may be upgraded.
+                # Retry later: the path's mount may be moving, or the server may be upgraded.
                 was_watched, entry.index, entry.excluded_until = entry.index is not None, None, now + WAIT_SECONDS
                 entry.fall_back()
                 if was_watched and not entry.is_lease:

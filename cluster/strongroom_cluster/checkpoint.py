@@ -26,7 +26,8 @@ _TEMPORARY_DIRECTORY: Final = "new-checkpoint"
 # After a failed checkpoint, the first apply after this delay retries it. On a full disk an immediate retry would fail.
 RETRY_SECONDS: Final = 30.0
 
-# A journal of this size replays in about a second. More would slow down startup; less would cause frequent copies.
+# The minimum growth of the journal between two checkpoints. This much replays in about a second: more would slow down
+# startup, and less would cause frequent copies.
 JOURNAL_BYTES_MIN: Final = 64 << 20
 
 
@@ -37,10 +38,10 @@ def list_checkpoints(directory: Path) -> dict[int, Path]:
 
 
 class Checkpointer:
-    """Creates a checkpoint when the journal has grown by half the store's size, at least 64 MiB and `entries_min`.
+    """Creates a checkpoint when the journal has grown by half the store's size.
 
-    This limits copying to two bytes per byte written. `sync_speed` tracks the journal's syncs. Use this class only on
-    the event loop's thread.
+    This limits copying to two bytes per byte written. The growth must also reach `bytes_min` bytes and `entries_min`
+    entries. `sync_speed` tracks the journal's syncs. Use this class only on the event loop's thread.
     """
 
     def __init__(

@@ -12,7 +12,8 @@ import msgspec
 
 # The format of the first release, which rejects messages with extra fields and stops at an unknown kind of log entry.
 OLDEST_FORMAT: Final = 1
-# Increment this with the first change after a release that depends on whether all members can read it.
+# The latest format that this version reads. Increment it once per release, with the first change that may be used only
+# when all members can read it.
 LATEST_FORMAT: Final = 4
 
 

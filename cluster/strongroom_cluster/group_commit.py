@@ -55,7 +55,7 @@ class GroupCommit:
         self._describe_disk_shortage = describe_disk_shortage
         self._clock = clock
         self._proposed_at = 0.0
-        self._is_proposed = False  # a command is in flight; there is at most one
+        self._is_command_in_flight = False  # there is at most one
         self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
         self._is_scheduled = False
@@ -110,7 +110,7 @@ class GroupCommit:
         self._queue.append(_QueuedWrite(operations, size, future))
         self._last_future = future
         self._queued_bytes += size
-        if not self._is_proposed:
+        if not self._is_command_in_flight:
             self._schedule_proposal()
         return future
 
@@ -123,7 +123,7 @@ class GroupCommit:
 
     async def drain(self) -> None:
         """Wait until every queued write has been committed or has failed."""
-        while self._queue or self._is_proposed:
+        while self._queue or self._is_command_in_flight:
             waiter = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(lambda waiter=waiter: waiter.done() or waiter.set_result(None))  # type: ignore[misc]
             await waiter
@@ -152,9 +152,9 @@ class GroupCommit:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        while self._queue and not self._is_proposed:
+        while self._queue and not self._is_command_in_flight:
             batch = self._dequeue_batch()
-            self._is_proposed = True
+            self._is_command_in_flight = True
             self._proposed_at = self._clock()
             self.batch_sizes.observe(len(batch))
             proposal = self._log.propose(encode_write([op for write in batch for op in write.operations]))
@@ -179,7 +179,7 @@ class GroupCommit:
             self._schedule_proposal()
 
     def _resolve_batch(self, batch: list[_QueuedWrite], proposal: asyncio.Future[int]) -> None:
-        self._is_proposed = False
+        self._is_command_in_flight = False
         self._expected_batch_size = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
         self._batch_wait_seconds = min((self._clock() - self._proposed_at) * _BATCH_WAIT_FACTOR, BATCH_WAIT_SECONDS_MAX)
         error = proposal.exception()
@@ -192,7 +192,7 @@ class GroupCommit:
         self._wake_drain_waiters()
 
     def _wake_drain_waiters(self) -> None:
-        if self._drain_waiters and not self._queue and not self._is_proposed:
+        if self._drain_waiters and not self._queue and not self._is_command_in_flight:
             waiters, self._drain_waiters = self._drain_waiters, []
             for waiter in waiters:
                 waiter()

@@ -12,7 +12,7 @@ from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.segment import HEADER_BYTES
 
 TAIL_BYTES_MAX: Final = 16 << 20
-"""The size of the entries in memory: half a minute at a thousand writes per second."""
+"""The limit on the latest entries cached in memory: half a minute at a thousand writes per second."""
 
 ENTRY_OVERHEAD_BYTES: Final = 64
 """Added to the size of each entry, so that a limit in bytes also limits the number of empty entries."""
@@ -77,7 +77,7 @@ class LogHistory:
         return self._tail.get(index) or CommittedEntry(index, self._machine.applied_term, None)
 
     def retain(self, keep_bytes: int) -> None:
-        """Keep the last `keep_bytes` of the log readable from now on. 0 stops that."""
+        """Keep the last `keep_bytes` of the log readable from now on. 0 turns retention off."""
         was_retaining, self.keep_bytes = self.keep_bytes > 0, keep_bytes
         if not keep_bytes:
             self._machine.on_entry = None

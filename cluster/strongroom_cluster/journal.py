@@ -304,13 +304,13 @@ class FileJournal:
             os.close(self._file)
             self._file = -1
 
-    def _create_segment(self, first: int, size_bytes: int) -> None:
+    def _create_segment(self, first: int, first_record_bytes: int) -> None:
         """Create the next segment. The file gets its final name only when it is complete and durable."""
         path = segment_path(self._directory, first)
         temporary_path = path.with_suffix(".new")
-        # An empty segment that ran out of space.
+        # The last segment has the same name if it ran out of space before its first entry.
         replaces_last = bool(self._segments) and self._segments[-1].path == path
-        size = max(self._segment_bytes, HEADER_BYTES + size_bytes)
+        size = max(self._segment_bytes, HEADER_BYTES + first_record_bytes)
         try:
             file = os.open(temporary_path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
             try:

@@ -105,7 +105,7 @@ class LocalLog:
         self._queued.append(_Proposal(self._next_index, command, future))
         self._next_index += 1
         if self._sync_future is None:
-            self._run_sync_round()
+            self._append_and_sync_queued()
         return future
 
     async def close(self) -> None:
@@ -119,7 +119,7 @@ class LocalLog:
             self._executor.shutdown(wait=True)
             self._executor = None
 
-    def _run_sync_round(self) -> None:
+    def _append_and_sync_queued(self) -> None:
         """Append and sync all waiting proposals."""
         batch, self._queued = self._queued, []
         try:
@@ -173,7 +173,7 @@ class LocalLog:
             self._record_sync_duration(sync_future.result())
         self._apply_and_acknowledge(batch)
         if self._queued and self._state is LeadershipState.ACTIVE:
-            self._run_sync_round()
+            self._append_and_sync_queued()
 
     def _apply_and_acknowledge(self, batch: list[_Proposal]) -> None:
         """Apply durable commands and acknowledge them."""
@@ -192,7 +192,7 @@ class LocalLog:
             listener(self._machine.applied_index)
 
     def _roll_back_batch(self, batch: list[_Proposal], error: StoreFull) -> None:
-        """Remove the entries that the store has no space for from the journal. They were never acknowledged."""
+        """Truncate the journal after the applied index, because the store is full. The batch was never acknowledged."""
         try:
             self._journal.truncate_after(self._machine.applied_index)
         except OSError as failure:

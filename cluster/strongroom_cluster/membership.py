@@ -19,9 +19,10 @@ MEMBERS_KEY: Final = b"\x00members"
 
 MEMBERS_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 253  # a node ID is a DNS name in a certificate
-_FORMAT: Final = 1
-_FORMAT_WITH_GENERATION: Final = 2  # adds the generation
-_FORMAT_WITH_COMMON_FORMAT: Final = 3  # adds the format that all members read, if newer than the first release's
+# The versions of a configuration's encoding.
+_VERSION_BASE: Final = 1
+_VERSION_WITH_GENERATION: Final = 2  # adds the generation
+_VERSION_WITH_COMMON_FORMAT: Final = 3  # adds the format that all members read, if newer than the first release's
 
 
 class MembersInvalid(ClusterError):
@@ -122,10 +123,10 @@ def encode_members(members: Members) -> bytes:
     """Encode a configuration for the log. Equal configurations produce equal bytes."""
     nodes = [_to_sorted_pairs(members.voters), _to_sorted_pairs(members.learners)]
     if members.format > OLDEST_FORMAT:
-        return codec.pack([_FORMAT_WITH_COMMON_FORMAT, *nodes, members.generation, members.format])
+        return codec.pack([_VERSION_WITH_COMMON_FORMAT, *nodes, members.generation, members.format])
     if members.generation:
-        return codec.pack([_FORMAT_WITH_GENERATION, *nodes, members.generation])
-    return codec.pack([_FORMAT, *nodes])
+        return codec.pack([_VERSION_WITH_GENERATION, *nodes, members.generation])
+    return codec.pack([_VERSION_BASE, *nodes])
 
 
 def decode_members(data: bytes) -> Members:
@@ -136,15 +137,15 @@ def decode_members(data: bytes) -> Members:
         raise MembersInvalid("the cluster configuration cannot be decoded") from error
     match decoded:
         case [version, list(voters), list(learners)] if (
-            version == _FORMAT and _are_pairs(voters) and _are_pairs(learners)
+            version == _VERSION_BASE and _are_pairs(voters) and _are_pairs(learners)
         ):
             return Members(dict(voters), dict(learners))
         case [version, list(voters), list(learners), int(generation)] if (
-            version == _FORMAT_WITH_GENERATION and _are_pairs(voters) and _are_pairs(learners) and generation > 0
+            version == _VERSION_WITH_GENERATION and _are_pairs(voters) and _are_pairs(learners) and generation > 0
         ):
             return Members(dict(voters), dict(learners), generation)
         case [version, list(voters), list(learners), int(generation), int(common_format)] if (
-            version == _FORMAT_WITH_COMMON_FORMAT
+            version == _VERSION_WITH_COMMON_FORMAT
             and _are_pairs(voters)
             and _are_pairs(learners)
             and generation >= 0 < common_format

@@ -61,7 +61,10 @@ class MirrorLog:
         """Do nothing, because this process never leads."""
 
     async def _confirm_era(self) -> None:
-        """Confirm freshness with the writer. A reopened file needs the same era before and after it was opened."""
+        """Confirm freshness with the writer, and reopen the file if the era has changed.
+
+        A reopened file is trusted only if the writer reports the same era before and after it was opened.
+        """
         writer_era = await self._request_index()
         if writer_era == self.era:
             return

@@ -6,8 +6,8 @@ Every implementation keeps this contract:
 - A command is acknowledged when it is durable (on this disk; with Raft, on a quorum) and applied on this node.
 - A command never commits without those proposed before it: if one is rejected or lost, so are the later ones.
 - A proposal is acknowledged, fails with `ProposalRejected` (it never commits), or fails with `ProposalOutcomeUnknown`.
-- `ProposalOutcomeUnknown` means that it may have committed or may still commit. Any unproven rejection is reported as
-  such.
+- `ProposalOutcomeUnknown` means that the command may have committed or may still commit. It is reported whenever a
+  rejection is not certain.
 - The log never retries a proposal.
 """
 
@@ -89,7 +89,7 @@ class NodeLog(OrderedLog, Protocol):
     """The log of a node's core process, which also applies the commands."""
 
     def after_apply(self, listener: Callable[[int], None]) -> None:
-        """Call `listener` with the applied index after it grew, on the event loop."""
+        """Call `listener` on the event loop with the applied index whenever it advances."""
         ...
 
 

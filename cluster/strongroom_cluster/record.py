@@ -127,7 +127,7 @@ def find_durability_proof(buffer: bytes, offset: int, index: int) -> tuple[int, 
     Every offset is searched, because the length of the record at `offset` may be corrupt. Runs in linear time.
     """
     written_data = buffer[: count_written_bytes(buffer)] + b"\x00"
-    # Indexes after this one share their upper five bytes with it, or with it plus 2**24.
+    # The index of a later record shares its upper five bytes with `index` + 1 or with `index` + 2**24.
     index_prefixes = {(index + step).to_bytes(8, "big")[:5] for step in (1, 1 << 24)}
     candidates: list[tuple[int, RecordHeader]] = []
     for index_prefix in index_prefixes:

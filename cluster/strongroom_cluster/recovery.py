@@ -23,13 +23,13 @@ FORMAT: Final = 1
 IMPORTED_FORMAT: Final = 2
 """The format of a directory that a takeover or migration has filled. Its layout is the same.
 
-The state may be on hold, which releases with only format 1 would ignore: they would revoke and rotate credentials.
+The state may be on hold. Releases that read only format 1 would ignore the hold, and revoke and rotate credentials.
 """
 
 IMPORT_DIRECTORY: Final = "unfinished-import"
-"""The directory in which a migration or takeover builds a store. It exists until after the marker is written."""
+"""The directory in which a migration or takeover builds a store. It is deleted after the state marker is written."""
 
-_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_BOOT_ID_PATH: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +171,6 @@ def has_unfinished_import(path: Path) -> bool:
 def read_boot_id() -> str:
     """Return the machine's boot ID, or an empty string if the kernel does not provide one."""
     try:
-        return _BOOT_ID.read_text(encoding="ascii").strip()
+        return _BOOT_ID_PATH.read_text(encoding="ascii").strip()
     except OSError:
         return ""

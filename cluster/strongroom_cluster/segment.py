@@ -32,7 +32,7 @@ class Segment:
     """A file of the journal."""
 
     path: Path
-    first: int
+    first: int  # index of the first record
     end: int  # offset after the last record
     size: int
 

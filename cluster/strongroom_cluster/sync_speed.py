@@ -17,17 +17,17 @@ class SyncSpeed:
 
     def __init__(self) -> None:
         self.is_checkpointing = False
-        self._seconds: deque[float] = deque(maxlen=WINDOW_SYNCS)
-        self._total = 0.0
+        self._durations: deque[float] = deque(maxlen=WINDOW_SYNCS)
+        self._total_seconds = 0.0
 
     @property
     def is_slow(self) -> bool:
         """Return whether the next sync should run on a thread."""
-        return self.is_checkpointing or self._total > MEAN_SECONDS_MAX * WINDOW_SYNCS
+        return self.is_checkpointing or self._total_seconds > MEAN_SECONDS_MAX * WINDOW_SYNCS
 
     def record_sync(self, seconds: float) -> None:
         """Record the duration of a sync."""
-        if len(self._seconds) == WINDOW_SYNCS:
-            self._total -= self._seconds[0]
-        self._seconds.append(seconds)
-        self._total += seconds
+        if len(self._durations) == WINDOW_SYNCS:
+            self._total_seconds -= self._durations[0]
+        self._durations.append(seconds)
+        self._total_seconds += seconds

@@ -63,7 +63,8 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
     """Create a journal-based storage in an empty directory. `local_records` holds records specific to that storage.
 
     The journal starts after the state, so a checkpoint is created too. An error leaves the directory empty. After a
-    crash, no server opens it, and the next import accepts it. Raises TransferRejected, StoreLocked or StoreFull.
+    crash, servers reject the directory, and the next import deletes the leftover files. Raises TransferRejected,
+    StoreLocked or StoreFull.
     """
     directory = StoreDirectory(path)
     try:
@@ -92,7 +93,7 @@ def require_empty_directory(path: Path) -> None:
 
 
 def _list_unfinished_import(path: Path) -> list[str]:
-    """Return the names that an unfinished import has left. Its directory identifies the others, so it is last."""
+    """List the files that an unfinished import has left. `IMPORT_DIRECTORY` marks them as such, so it is last."""
     names = [entry.name for entry in path.iterdir() if entry.name.startswith(_IMPORT_NAME_PREFIXES)]
     return sorted(names, key=lambda name: name == IMPORT_DIRECTORY) if has_unfinished_import(path) else []
 

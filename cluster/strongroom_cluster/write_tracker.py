@@ -3,8 +3,9 @@
 The request handler sets `CURRENT_WRITES` for its task. A request that has written nothing may be retried on another
 node. One that has written, or whose writes have an unknown outcome, must not be: it could take effect twice.
 
-A transaction also sees other requests' uncommitted writes. If it writes, the log guarantees that it commits only if
-they do. If it does not write, as when it fails with "already exists", its response must wait until they commit.
+A transaction also sees other requests' uncommitted writes. If the transaction writes, the log guarantees that it
+commits only if those writes do. If it does not write, as when it fails with "already exists", its response must wait
+until they commit.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Assembles a node from the core and the `sys/` engine, which has access to all of the core."""
+"""Assembles a node from the core and the `sys/` engine, which can access every component of the core."""
 
 import time
 from collections.abc import Callable

@@ -5,7 +5,7 @@ from collections.abc import Hashable
 from typing import Any, Final, TypeAlias
 
 TENANT_SHARE: Final = 0.25
-"""The part of the tenants' budget for one tenant: a top-level namespace with its descendants, which it can create."""
+"""The fraction of the tenants' budget for one top-level namespace. Its descendants count too: it can create them."""
 
 _EntryID: TypeAlias = tuple[int, Hashable]
 """The identity of a cache, and a key in it."""

@@ -24,7 +24,7 @@ def pack(value: Any) -> bytes:
         raise ValueTooLarge("the value contains an integer that exceeds 64 bits") from error
     if len(packed) > VALUE_BYTES_MAX:
         raise ValueTooLarge(f"the value is larger than {VALUE_BYTES_MAX} bytes")
-    if _is_deep(value, DEPTH_MAX):
+    if _is_deeper_than(value, DEPTH_MAX):
         raise ValueTooLarge(f"the value is nested more than {DEPTH_MAX} levels deep")
     return packed
 
@@ -39,14 +39,16 @@ def unpack(packed: bytes) -> Any:
         raise CodecInvalid("the stored value is not valid msgpack") from error
 
 
-def _is_deep(value: Any, levels: int) -> bool:
+def _is_deeper_than(value: Any, levels: int) -> bool:
     """Return whether containers nest deeper than `levels`. msgpack has already rejected cycles and 511 levels."""
     if isinstance(value, dict):
         return levels == 0 or any(
-            _is_deep(item, levels - 1) for item in value.values() if isinstance(item, _CONTAINER_TYPES)
+            _is_deeper_than(item, levels - 1) for item in value.values() if isinstance(item, _CONTAINER_TYPES)
         )
     if isinstance(value, (list, tuple)):
-        return levels == 0 or any(_is_deep(item, levels - 1) for item in value if isinstance(item, _CONTAINER_TYPES))
+        return levels == 0 or any(
+            _is_deeper_than(item, levels - 1) for item in value if isinstance(item, _CONTAINER_TYPES)
+        )
     return False
 
 

@@ -17,7 +17,7 @@ SSL_MODES: Final = ("disable", "allow", "prefer", "require", "verify-ca", "verif
 SYSTEM_CAS: Final = "system"
 """The value of `sslrootcert` that selects the system's CA certificates."""
 
-IGNORED: Final = frozenset({
+IGNORED_PARAMETERS: Final = frozenset({
     # libpq
     "connect_timeout", "fallback_application_name", "gssdelegation", "keepalives", "keepalives_count",
     "keepalives_idle", "keepalives_interval", "load_balance_hosts", "max_protocol_version", "sslcompression",
@@ -30,7 +30,7 @@ IGNORED: Final = frozenset({
 })  # fmt: skip
 """Parameters that tune other drivers. PostgreSQL would reject them as settings."""
 
-_OPTIONS: Final = frozenset({
+_DRIVER_OPTIONS: Final = frozenset({
     "gsslib", "krbsrvname", "passfile", "service", "servicefile", "ssl_max_protocol_version",
     "ssl_min_protocol_version", "sslcert", "sslcrl", "sslkey", "sslnegotiation", "sslpassword", "sslrootcert",
 })  # fmt: skip
@@ -44,9 +44,9 @@ _REQUIREMENTS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
     "sslcertmode": (("allow",), "a client certificate is sent if one is configured"),
     "sslcrldir": ((), "use sslcrl with a single CRL file"),
 }
-"""Parameters that asyncpg cannot enforce: the values that require nothing, and the advice for any other."""
+"""Parameters that asyncpg cannot enforce, each with its accepted values and the hint in the error for other values."""
 _TARGET_PARAMETERS: Final = frozenset({"dbname", "host", "password", "port", "sslmode", "user"})
-_CLIENT_PARAMETERS: Final = IGNORED | _OPTIONS | _REQUIREMENTS.keys() | _TARGET_PARAMETERS
+_CLIENT_PARAMETERS: Final = IGNORED_PARAMETERS | _DRIVER_OPTIONS | _REQUIREMENTS.keys() | _TARGET_PARAMETERS
 
 _URL: Final = re.compile(
     r"\s*postgres(?:ql)?://(?:(?P<user>[^/?:]*)(?::(?P<password>[^/?]*))?@)?(?P<hosts>[^/?@]*)"
@@ -83,7 +83,7 @@ class Conninfo:
     settings: Mapping[str, str]
     """Run-time settings for the server, which rejects those that it does not know."""
     unsupported: str
-    """Why a requirement of the string cannot be met; empty if all can."""
+    """The error message for parameters that the driver cannot enforce; empty if there are none."""
 
 
 class _Token(NamedTuple):
@@ -93,7 +93,7 @@ class _Token(NamedTuple):
 
 
 def parse_parameters(text: str, *, strict: bool = False, shell_quoting: bool = False) -> dict[str, str]:
-    """Return the non-empty parameters by name; of a repeated one, the last. Raises ConninfoInvalid.
+    """Return the non-empty parameters by name. If one is repeated, its last value wins. Raises ConninfoInvalid.
 
     `strict` rejects a query item without `=`, as libpq does and pgx does not. `shell_quoting` selects the
     syntax of the storage's configuration: `name="a b"` is quoted, `name= next=1` is empty, and a backslash in
@@ -134,12 +134,12 @@ def resolve_parameters(parameters: Mapping[str, str], *, strict: bool = False) -
         if name in parameters and parameters[name] not in accepted_values
     ]
     return Conninfo(
-        hosts=_pair_hosts(parameters.get("host", ""), parameters.get("port", ""), strict=strict),
+        hosts=_pair_hosts_with_ports(parameters.get("host", ""), parameters.get("port", ""), strict=strict),
         dbname=parameters.get("dbname", ""),
         user=parameters.get("user", ""),
         password=parameters.get("password", ""),
         sslmode=sslmode,
-        options={name: value for name, value in parameters.items() if name in _OPTIONS},
+        options={name: value for name, value in parameters.items() if name in _DRIVER_OPTIONS},
         settings={name: value for name, value in parameters.items() if name not in _CLIENT_PARAMETERS},
         unsupported="; ".join(unsupported),
     )
@@ -165,7 +165,7 @@ def _is_host(name: str) -> bool:
     return name.isprintable()
 
 
-def _pair_hosts(host_list: str, port_list: str, *, strict: bool) -> tuple[tuple[str, int], ...]:
+def _pair_hosts_with_ports(host_list: str, port_list: str, *, strict: bool) -> tuple[tuple[str, int], ...]:
     hosts, ports = host_list.split(","), port_list.split(",")
     if strict and len(ports) not in {1, len(hosts)}:
         raise ConninfoInvalid(f"connection_url has {len(ports)} ports for {len(hosts)} hosts")
@@ -185,23 +185,23 @@ def _tokenize(text: str, *, shell_quoting: bool) -> list[_Token]:
 
 def _tokenize_url(url: re.Match[str]) -> Iterator[_Token]:
     for name in ("user", "password", "dbname"):
-        yield _Token(name, _decode(url[name] or ""), url.span(name))
+        yield _Token(name, _percent_decode(url[name] or ""), url.span(name))
     hosts = [_HOST.fullmatch(host) for host in url["hosts"].split(",")]
     names, ports = [], []
     for host in hosts:
         if host is None:
             raise ConninfoInvalid("connection_url has an invalid host")
-        names.append(_decode(host[1] or host[2] or ""))
-        ports.append(_decode(host[3] or ""))
+        names.append(_percent_decode(host[1] or host[2] or ""))
+        ports.append(_percent_decode(host[3] or ""))
     yield _Token("host", ",".join(names), url.span("hosts"))
     yield _Token("port", ",".join(ports) if any(ports) else "", url.span("hosts"))
     if url["query"]:
         for item in _QUERY_ITEM.finditer(url.string, *url.span("query")):
-            value = None if item[2] is None else _decode(item[2].replace("+", " "))
-            yield _Token(_decode(item[1]), value, item.span(2))
+            value = None if item[2] is None else _percent_decode(item[2].replace("+", " "))
+            yield _Token(_percent_decode(item[1]), value, item.span(2))
 
 
-def _decode(text: str) -> str:
+def _percent_decode(text: str) -> str:
     try:
         return unquote(text, errors="strict")
     except UnicodeDecodeError:

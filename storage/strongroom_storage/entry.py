@@ -27,7 +27,7 @@ RESERVED: Final = b"\x00"
 APPLIED_KEY: Final = b"\x00applied"  # index (8) | term (8) of the last applied command
 GENERATION_PREFIX: Final = b"\x00generation/"  # + name of the path class: its change counter (8)
 
-TENANT_PREFIX: Final = "ns/"  # + the ID of a namespace: everything that the root namespace has at the top level
+TENANT_PREFIX: Final = "ns/"  # + the ID of a namespace: its records, in the same layout as root's at the top level
 
 KEYRING_KEY: Final = b"core/keyring"
 

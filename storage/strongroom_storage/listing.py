@@ -110,9 +110,9 @@ def count(scan: KeyScanner, prefix: bytes) -> int:
     """Count the keys at any depth under `prefix`."""
     total, read_batch, end = 0, scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH
     while True:
-        run_length = bisect_left(read_batch(_BATCH_KEYS_MAX), end)
-        total += run_length
-        if run_length < _BATCH_KEYS_MAX:
+        batch_count = bisect_left(read_batch(_BATCH_KEYS_MAX), end)
+        total += batch_count
+        if batch_count < _BATCH_KEYS_MAX:
             return total
 
 
@@ -133,7 +133,7 @@ def map_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[str, int]:
 
 
 def map_raw_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:
-    """Map each key at any depth under `prefix` to the index of its last change, and decode neither."""
+    """Map each key at any depth under `prefix` to the index of its last change. Keys and indexes stay encoded."""
     indexes: dict[bytes, bytes] = {}
     read_batch, end, size = scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH, INDEX.size
     while True:

@@ -19,9 +19,10 @@ _CLEARTEXT_PLUGINS: Final = frozenset({b"mysql_clear_password", b"mysql_old_pass
 
 
 class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
-    """A connection that enforces required TLS, and never sends a password in plaintext without it.
+    """A connection that enforces required TLS, and never sends a plaintext password without TLS.
 
-    The driver would fall back to plaintext if the server lacks TLS, and use any authentication plugin that it names.
+    The driver would fall back to plaintext if the server lacks TLS, and use any authentication plugin that the server
+    names.
     """
 
     needs_tls = False

@@ -9,9 +9,9 @@ from strongroom_storage.cache_budget import CacheBudget
 ABSENCES_MAX: Final = 1_024
 
 BYTES_MAX: Final = 128 << 20
-"""About 30,000 tokens: more than the tokens, policies and keys that a busy node uses in a minute."""
+"""The cache's size limit: about 30,000 tokens, more than the tokens, policies and keys a busy node uses in a minute."""
 
-_ENTRY_BYTES: Final = 1024
+_ENTRY_OVERHEAD_BYTES: Final = 1024
 _DECODED_BYTES_PER_BYTE: Final = 8
 """An object's memory is estimated from its record. Short strings and parsed policies grow by about this factor."""
 
@@ -39,7 +39,7 @@ class RecordCache:
         self._budget = CacheBudget(bytes_max)
 
     def add_tenant_shares(self, find_tenant: Callable[[str], str]) -> None:
-        """Divide the cache among tenants. `find_tenant` returns the one to charge for a path, or "" for root."""
+        """Divide the cache among tenants. `find_tenant` returns a path's tenant, or "" for root."""
         self._find_tenant = find_tenant
 
     def store(
@@ -47,7 +47,7 @@ class RecordCache:
     ) -> None:
         """Cache an object, replacing any previous entry for the key."""
         tenant = "" if self._find_tenant is None else self._find_tenant(key)
-        size_bytes = _ENTRY_BYTES + _DECODED_BYTES_PER_BYTE * record_bytes
+        size_bytes = _ENTRY_OVERHEAD_BYTES + _DECODED_BYTES_PER_BYTE * record_bytes
         self._budget.put(self.entries, key, (epoch, index, decode, value), size_bytes, tenant)
 
     def update_if_cached(

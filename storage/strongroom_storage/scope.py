@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from strongroom_storage.transaction import Transaction
 
 CHANGE_MARKERS: Final = "changed/"
+"""The prefix of the empty records whose indexes are the generations of a `PrefixScope`."""
 
 _INDEX_BITS: Final = 64
 

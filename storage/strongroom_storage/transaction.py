@@ -29,7 +29,7 @@ T = TypeVar("T")
 # The limit for one call of `delete_tree`: a few milliseconds of work and half a megabyte of log.
 DELETE_TREE_KEYS_MAX: Final = 10_000
 
-_TENANT_KEYS: Final = TENANT_PREFIX.encode()
+_TENANT_KEY_PREFIX: Final = TENANT_PREFIX.encode()
 
 
 class _TransactionState:
@@ -74,14 +74,14 @@ class Transaction:
         """Encrypt and queue the writes, or discard them if the block raised."""
         state = self._state
         if state.has_tenant_keys and kind is None:
-            self._complete_tenant_write()
+            self._run_tenant_write_hooks()
         state.is_open = False
         if kind is not None:
             state.writes.clear()
         elif state.writes.values:
             state.write_future = self._barrier.submit(state.writes.values, state.decoded)
 
-    def _complete_tenant_write(self) -> None:
+    def _run_tenant_write_hooks(self) -> None:
         """Let the barrier's hook add its records, or reject the whole transaction."""
         try:
             self._barrier.run_tenant_write_hooks(Transaction(self._barrier, "", self._state))
@@ -202,7 +202,7 @@ class Transaction:
         if state.size_bytes > TRANSACTION_BYTES_MAX:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
         state.writes.set(key, value)
-        if key.startswith(_TENANT_KEYS):
+        if key.startswith(_TENANT_KEY_PREFIX):
             state.has_tenant_keys = True
 
     def _create_seeker(self) -> Seek:

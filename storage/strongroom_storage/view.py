@@ -34,7 +34,7 @@ class PrefixState(NamedTuple):
 
 
 class StorageView:
-    """Keys below `prefix`. Reads are synchronous, over what is applied; writes go through `transaction`.
+    """The keys below `prefix`. Reads are synchronous and see only applied writes; writes go through `transaction`.
 
     Paths are relative to the prefix. Every read raises BarrierSealed while the barrier is sealed.
     """

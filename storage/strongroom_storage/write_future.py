@@ -27,12 +27,12 @@ class WriteFuture:
     def resolve(self, index: int) -> None:
         """Resolve the future: the write is durable and applied on this node at `index`."""
         self._index = index
-        self._notify_waiters()
+        self._run_callbacks_and_wake_waiters()
 
     def fail(self, error: BaseException) -> None:
         """Fail the future. The error type shows whether the write was rejected or its outcome is unknown."""
         self.error = error
-        self._notify_waiters()
+        self._run_callbacks_and_wake_waiters()
 
     def add_done_callback(self, callback: Callable[[], object]) -> None:
         """Run `callback` when the future is settled. The callback must not raise or write."""
@@ -57,7 +57,7 @@ class WriteFuture:
             yield from waiter
         return self.result()
 
-    def _notify_waiters(self) -> None:
+    def _run_callbacks_and_wake_waiters(self) -> None:
         self.is_settled = True
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:

@@ -206,7 +206,7 @@ async def test_entries_rolled_back_after_a_torn_write_are_not_acknowledged(
     ]
     rejected = [proposal.future for proposal in log._queued]
     log._next_index = 5
-    log._run_sync_round()
+    log._append_and_sync_queued()
     for future in rejected:
         with pytest.raises(ProposalDiskFull):
             await future

@@ -69,7 +69,7 @@ async def test_store_opens_writes_closes_and_reopens(tmp_path: Path, is_durable:
         await reopened.close()
 
 
-async def test_many_writers_share_syncs(tmp_path: Path) -> None:
+async def test_concurrent_writes_are_group_committed_in_one_log_entry(tmp_path: Path) -> None:
     store = await open_unsealed(tmp_path)
     first = store.applied_index
     indexes = await asyncio.gather(*(put(store, (f"{n}", b"v")) for n in range(200)))

@@ -17,7 +17,7 @@ METADATA_URL_VARIABLE: Final = "AZURE_POD_IDENTITY_AUTHORITY_HOST"
 """Overrides `METADATA_URL`, as it does for Azure's libraries."""
 TIMEOUT_SECONDS: Final = 5.0
 RESPONSE_BYTES_MAX: Final = 1 << 20
-"""Far above the size of a token or of the instance's description."""
+"""The limit on an IMDS response, far above the size of a token or of the instance metadata."""
 REASON_CHARACTERS_MAX: Final = 300
 
 _APPLICATION_VARIABLES: Final = ("AZURE_CLIENT_SECRET", "AZURE_CLIENT_CERTIFICATE_PATH")

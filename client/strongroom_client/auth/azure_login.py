@@ -42,11 +42,11 @@ def build_azure_login(
         token, _ = azure_host.fetch_metadata_token(source.resource, environment, **options)
     if not any(fields.values()):
         is_vm_identity = not source.from_environment or azure_host.find_identity_source(environment) is None
-        fields = azure_host.fetch_instance(environment) if is_vm_identity else _locate_workload(environment)
+        fields = azure_host.fetch_instance(environment) if is_vm_identity else _fetch_resource_group(environment)
     return build_login(mount, role=role, jwt=token, **fields)
 
 
-def _locate_workload(environment: Mapping[str, str]) -> dict[str, str]:
+def _fetch_resource_group(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the subscription and resource group of a pod's node. Other platforms have no metadata service."""
     try:
         instance = azure_host.fetch_instance(environment)

@@ -24,7 +24,7 @@ class GoogleUnreachable(CredentialsUnavailable):
 
 
 class GoogleIdentity(NamedTuple):
-    """An access token, its remaining seconds, and the service account's email if the credentials name one."""
+    """An access token, its TTL in seconds, and the service account's email if the credentials name one."""
 
     token: str
     expires_in: float
@@ -67,8 +67,8 @@ def fetch_identity(key_file: str = "") -> GoogleIdentity:
             credentials, _ = google.auth.default([CLOUD_PLATFORM_SCOPE], transport)
         credentials.refresh(transport)
     expiry = credentials.expiry and credentials.expiry.replace(tzinfo=UTC)
-    seconds = (expiry - datetime.now(UTC)).total_seconds() if expiry else _UNKNOWN_LIFETIME_SECONDS
-    return GoogleIdentity(credentials.token, seconds, getattr(credentials, "service_account_email", None) or "")
+    expires_in = (expiry - datetime.now(UTC)).total_seconds() if expiry else _UNKNOWN_LIFETIME_SECONDS
+    return GoogleIdentity(credentials.token, expires_in, getattr(credentials, "service_account_email", None) or "")
 
 
 def _load_key_file(text: str) -> Any:

@@ -31,7 +31,10 @@ _JWT: Final = re.compile(rb"[\w-]+\.[\w-]+\.[\w-]+")
 
 
 class GCPLoginSettings(NamedTuple):
-    """How to obtain the JWT. `type` is `iam` or `gce`; if it is empty, any sign of a service account selects `iam`."""
+    """How to obtain the JWT. `type` is `iam` or `gce`.
+
+    An empty `type` means `iam` if a service account or credentials are set, here or in the environment, else `gce`.
+    """
 
     role: str
     type: str = ""

@@ -13,7 +13,7 @@ if TYPE_CHECKING:  # the CLI imports this package, and must not import asyncio
     from strongroom_client.session import Session
 
 FILE_BYTES_MAX: Final = 1 << 20
-"""Far above the size of any JWT; protects against a path that names the wrong file."""
+"""The limit on a credential file, in case a path names the wrong file. It is far above the size of any JWT."""
 
 FilePath = str | os.PathLike[str]
 
@@ -22,7 +22,7 @@ class LoginMethod(Protocol):
     """Obtains a token. Files are read again for each login, so credentials can be rotated."""
 
     async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
-        """Log in and return the response, which has `auth`, or `wrap_info` with `wrap_ttl`. Raises ClientError."""
+        """Log in and return a response with `auth`, or with `wrap_info` if `wrap_ttl` is set. Raises ClientError."""
 
 
 class RequestLogin:

@@ -76,7 +76,10 @@ def jwt(
     remove_file: bool = False,
     follow_symlinks: bool = False,
 ) -> LoginMethod:
-    """Log in with a JWT. `remove_file` deletes the file after reading it; with `follow_symlinks`, a link's target."""
+    """Log in with a JWT.
+
+    `remove_file` deletes the file after reading it. With `follow_symlinks`, it deletes a symlink's target instead.
+    """
     remove_option = "remove_jwt_after_reading" if remove_file else ""
     credential = Credential("JWT", jwt, jwt_file, remove_option=remove_option, follow_symlinks=follow_symlinks)
     return RequestLogin(lambda: build_jwt_login(mount, credential.read(), role))

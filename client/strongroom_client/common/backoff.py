@@ -4,7 +4,7 @@ import math
 from typing import Final, NamedTuple
 
 _DOUBLINGS_MAX: Final = 40
-"""Keeps the factor finite; a millisecond doubled this often exceeds any cap."""
+"""The limit on the exponent, which prevents an overflow. A millisecond doubled this often exceeds any cap."""
 
 
 class Backoff(NamedTuple):
@@ -15,7 +15,7 @@ class Backoff(NamedTuple):
     jitter: float = 0.0
 
     def compute_delay(self, failures: int, random: float = 0.0) -> float:
-        """Return the delay in seconds after `failures` consecutive failures, from 1. `random` is in [0, 1)."""
+        """Return the delay in seconds after one or more consecutive `failures`. `random` is in [0, 1)."""
         factor = 1 << min(max(failures - 1, 0), _DOUBLINGS_MAX)
         return min(self.initial_seconds * factor, self.max_seconds) * (1 - self.jitter * random)
 
@@ -25,7 +25,7 @@ class Backoff(NamedTuple):
 
 
 REQUEST_BACKOFF: Final = Backoff(0.25, 30.0, 0.5)
-"""Clients retry every 15 to 30 s during a long outage, so 10,000 of them send fewer than 700 requests per second."""
+"""The backoff for failed requests. In a long outage, 10,000 clients retry every 15 to 30 s: under 700 per second."""
 
 LOGIN_BACKOFF: Final = Backoff(1.0, 300.0, 0.25)
 """The defaults of `min_backoff` and `max_backoff` in Vault's auto-auth."""

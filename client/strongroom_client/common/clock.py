@@ -7,7 +7,7 @@ import time
 from typing import Final, Protocol
 
 SLEEP_SECONDS_MAX: Final = 30.0
-"""The event loop's timers stop while the machine is suspended, so long sleeps check the clock this often."""
+"""The interval at which a long sleep checks the clock, because asyncio timers stop while the machine is suspended."""
 
 _CLOCK_ID: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 

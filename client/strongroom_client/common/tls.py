@@ -9,9 +9,9 @@ class Verification(Enum):
 
     NONE = auto()
     CHAIN = auto()
-    """A trusted CA has issued it, for any name."""
+    """A trusted CA has issued the certificate. The host name is not checked."""
     FULL = auto()
-    """A trusted CA has issued it for the server's name."""
+    """A trusted CA has issued the certificate for the server's host name."""
 
 
 def create_client_context(

@@ -23,7 +23,10 @@ CONNECT_TIMEOUT_SECONDS: Final = 10.0
 """Bounds the TCP and TLS handshakes, so that a dead node does not use up the whole request timeout."""
 
 IDLE_SECONDS_MAX: Final = 20.0
-"""Below the idle timeouts of load balancers. A write on a connection that is being closed has an unknown outcome."""
+"""How long an idle connection stays reusable.
+
+It is below the idle timeouts of load balancers, because a write on a closing connection has an unknown outcome.
+"""
 
 IDLE_CONNECTIONS_MAX: Final = 16
 READ_BYTES: Final = 64 * 1024
@@ -38,7 +41,7 @@ _CONNECTION_HEADERS: Final = frozenset(
 """Headers that describe one connection or the framing of a message, and are therefore never forwarded."""
 
 WEBSOCKET_UPGRADE: Final = ("Upgrade", "websocket")
-"""The exception: this header is sent, and the response may then have status 101."""
+"""The only one of `_CONNECTION_HEADERS` that is forwarded. The response may then have status 101."""
 
 _FAILURES: Final = (OSError, EOFError, h11.RemoteProtocolError)
 
@@ -178,7 +181,7 @@ class Transport:
         return self._tls
 
     def reload_tls(self) -> None:
-        """Read the TLS files again, if they are in use. Raises SettingsInvalid and keeps the previous ones."""
+        """Reload the TLS files, if they are in use. On failure, keep the previous ones and raise SettingsInvalid."""
         if self._tls is not None:
             self._tls = create_tls_context(self._settings)
             self.close()

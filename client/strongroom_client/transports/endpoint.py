@@ -69,7 +69,7 @@ class Endpoint:
         return Target(url, (self.address.netloc + self.address.path) if is_socket else "")
 
     def authorize(self, target: Target) -> dict[str, str]:
-        """Return the header for the address's user name and password, like Go. Another host never receives it."""
+        """Return the Basic auth header for the credentials in the address, like Go, or no header for another host."""
         if self.address.username is None or target.url.netloc != self.address.netloc.rpartition("@")[2]:
             return {}
         return {"Authorization": build_basic_auth(self.address)}

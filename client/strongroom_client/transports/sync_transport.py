@@ -40,12 +40,12 @@ class TLSConnection(http.client.HTTPConnection):
     def __init__(self, host: str, port: int, timeout_seconds: float, context: ssl.SSLContext, name: str) -> None:
         super().__init__(host, port, timeout=timeout_seconds)
         self._context = context
-        self._name = name or host
+        self._server_name = name or host
 
     def connect(self) -> None:
         """Open the socket and perform the TLS handshake."""
         super().connect()
-        self.sock = self._context.wrap_socket(self.sock, server_hostname=self._name)
+        self.sock = self._context.wrap_socket(self.sock, server_hostname=self._server_name)
 
 
 def open_connection(

@@ -18,7 +18,7 @@ StateConsumer = Callable[[bytes], None]
 
 
 class ArchiveReader:
-    """A streaming archive reader. It passes the state on as it arrives; do not use that before `finish` returns."""
+    """A streaming archive reader. It passes the state to `consume_state`, unverified until `finish` returns."""
 
     def __init__(self, consume_state: StateConsumer, state_bytes_max: int) -> None:
         self._consume_state = consume_state

@@ -13,7 +13,7 @@ from strongroom_cluster.errors import ClusterError
 BLOCK_BYTES: Final = 512
 END_MARKER: Final = bytes(2 * BLOCK_BYTES)
 
-# Tar writers pad to 10 KiB. Reading zeros far beyond that only wastes time.
+# The limit on the zero padding after the end marker. Tar writers pad to 10 KiB.
 _TAIL_BYTES_MAX: Final = 1 << 20
 
 _REGULAR_FILE_TYPES: Final = (b"0", b"\x00")

@@ -1,4 +1,4 @@
-"""Append the active node's proposals. One statement is in flight at a time, and the next batches those waiting."""
+"""Append the active node's proposals. One statement is in flight at a time; later proposals form the next batch."""
 
 import asyncio
 import time

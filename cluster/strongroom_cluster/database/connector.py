@@ -27,7 +27,7 @@ BACKOFF_SECONDS_MAX: Final = 5.0
 _BACKOFF_FACTOR: Final = 1.5
 
 DUPLICATE_NODE_WAIT_SECONDS: Final = 15.0
-"""A session with this node's ID that lasts this long is not left over from a crash: keepalives close those sooner."""
+"""How long to wait for another session with this node's ID to close. After a crash, keepalives close it sooner."""
 
 
 class LocalCopyDiverged(ClusterError):
@@ -92,7 +92,7 @@ class DatabaseConnector:
         raise next(error_types, DatabaseUnreachable)("; ".join(str(error) for error in failures)) from failures[-1]
 
     async def _connect_with_retries(self, retries_max: int) -> DatabaseSession:
-        """Wait for a database that may still be starting, or creating the role; 0 retries mean no limit."""
+        """Connect, retrying while the database starts or creates our role. A `retries_max` of 0 means no limit."""
         retries, delay = 0, BACKOFF_SECONDS_MIN
         while True:
             try:

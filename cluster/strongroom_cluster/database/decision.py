@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_cluster.formats import OLDEST_FORMAT
 
 LEASE_SECONDS: Final = 3.0
-"""The leader's lease duration, by the database's clock. If its process dies, its session closes much sooner."""
+"""The leader's lease duration, by the database's clock. A crash is detected sooner, because the session closes."""
 
 RECONNECT_GRACE_SECONDS: Final = 0.1
 
@@ -21,7 +21,7 @@ class LeaderRow:
     term: int
     holder: str
     address: str  # host:port of the holder's cluster port
-    silence_seconds: float  # since the last renewal, by the database's clock; negative if that was set back
+    silence_seconds: float  # since the last renewal, by the database's clock; negative if the clock was set back
     is_connected: bool  # the holder's session exists
     last_index: int
     format: int = OLDEST_FORMAT  # the latest format that all nodes can read

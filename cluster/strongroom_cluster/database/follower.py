@@ -21,7 +21,8 @@ POLL_INTERVAL_SECONDS: Final = 0.1
 class DatabaseFollower:
     """Follows the log.
 
-    One task owns it, but any task may call `request_read_index`. It calls `on_applied` after applying entries.
+    One task owns the follower, but any task may call `request_read_index`. `on_applied` is called after entries are
+    applied. `load` replaces the local copy with the latest snapshot.
     """
 
     def __init__(

@@ -21,7 +21,7 @@ from strongroom_cluster.errors import ProposalTimedOut
 _log = structlog.get_logger("strongroom.database")
 
 RESOLVE_TIMEOUT_SECONDS: Final = 5.0
-"""How long to wait for the database to return before the outcome of an append counts as unknown."""
+"""How long to try to reconnect to the database before the outcome of an append counts as unknown."""
 
 
 class LeaderLease:
@@ -141,9 +141,10 @@ class LeaderLease:
         return term if is_committed else 0
 
     async def _reconnect_and_fence(self, index: int = 0) -> tuple[DatabaseSession, EntryStatus]:
-        """Reconnect, raise the term unless another node has taken over, and return the session and entry `index`.
+        """Reconnect, and raise the term unless another node has taken over.
 
-        The old session is fenced by then. Raises ProposalTimedOut.
+        Return the new session and the status of entry `index`, which is read after the old session is fenced. Raises
+        ProposalTimedOut.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + RESOLVE_TIMEOUT_SECONDS

@@ -91,7 +91,7 @@ class DatabaseLog(NotifyingLog):
         self._no_campaign_until = 0.0
         self._missing_leader = (0, 0.0)  # the term whose session is missing, and since when
         self._notice = StallNotice()
-        self._holder = ""  # of the leader row, even if its lease has expired
+        self._holder = ""  # the node that the leader row names, even if its lease has expired
         self._outage_reasons: set[str] = set()  # already logged for the current outage
         self._follower_task: asyncio.Task[None] | None = None
         self._leader_task: asyncio.Task[None] | None = None
@@ -205,7 +205,7 @@ class DatabaseLog(NotifyingLog):
         return self._leader_lease.term if self._leader_lease.is_connected else 0
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
-        """Record a stall notice, unless it is from another node than the leader of the row that was read last."""
+        """Record a stall notice, if it comes from the holder of the leader row that was read last."""
         if peer == self._holder:
             self._notice = StallNotice(peer, term, time.monotonic())
 

@@ -23,8 +23,8 @@ BATCH_BYTES_MAX: Final = 32 << 20
 """The size limit of one append, unless the database has a lower one."""
 
 TERM_STEP_MAX: Final = 1_000_000
-"""Terms increase by a random step. If histories diverge, as when a lagging replica is promoted, they share no later
-term, so a local copy of one is detected as not matching the other."""
+"""The largest random step by which a term increases. If two logs diverge, as when a lagging replica is promoted, their
+later terms differ, so a node detects that its local copy belongs to the other log."""
 
 
 class DatabaseUnreachable(ClusterError):
@@ -135,7 +135,7 @@ class DatabaseSession(Protocol):
         """Mark leadership as free."""
 
     async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
-        """Commit all entries from index `first` on, or none, and keep the lease fresh. Return False if fenced."""
+        """Commit all entries from index `first` on, or none, and renew the lease as needed. Return False if fenced."""
 
     async def find_entry(self, index: int) -> EntryStatus:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
@@ -163,11 +163,11 @@ class DatabaseSession(Protocol):
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of the entries up to `last`, and return whether there were any.
 
-        A committed snapshot covers them, so the fence is optional.
+        A committed snapshot covers these entries, so an implementation need not check `term`.
         """
 
     async def delete_old_snapshots(self, term: int) -> None:
-        """Delete all snapshots except the latest, but not their parts. The fence is optional."""
+        """Delete all snapshots except the latest, but not their parts. Checking `term` is optional."""
 
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of parts of uncommitted snapshots that are not in `active_uploads`. Return False if done."""

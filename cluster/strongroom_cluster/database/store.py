@@ -45,7 +45,7 @@ class DatabaseSettings:
     address: str  # host:port that the other nodes dial
     dialect: DatabaseDialect = field(repr=False)
     connect_retries_max: int = 1
-    """How often the first connection is retried; 0 for no limit."""
+    """How many times the first connection is retried; 0 for no limit."""
     log_bytes_min: int = LOG_BYTES_MIN
     trailing_entries: int = TRAILING_ENTRIES
     tables_must_exist: bool = False

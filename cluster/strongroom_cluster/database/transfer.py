@@ -14,7 +14,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
 
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
-"""Longer than the lease of a node that has vanished without stepping down."""
+"""How long to wait for leadership. It outlasts the lease of a node that crashed without stepping down."""
 
 _RETRY_INTERVAL_SECONDS: Final = 0.05
 _IN_USE_MESSAGE: Final = "the tables are in use: drop them, or choose other names with `table`"
@@ -31,7 +31,10 @@ async def import_state_into_database(settings: DatabaseSettings, state: Exported
 
 
 async def _upgrade_format(store: DatabaseStore, node_id: str) -> None:
-    """Raise the tables' format. A closed session blocks this until the server has noticed. Raises TransferRejected."""
+    """Raise the tables' format. Raises TransferRejected.
+
+    The upgrade is retried, because the database may still list a session that has just closed.
+    """
     deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
     while True:
         await store.log.upgrade_format([node_id])

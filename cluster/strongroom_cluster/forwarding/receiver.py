@@ -27,13 +27,13 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_cluster.tls.certificates import TLS_SHUTDOWN_SECONDS
+from strongroom_cluster.tls.certificates import RETIRED_CA_GRACE_SECONDS
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.tls.rejections import RejectionLog
 
 _log = structlog.get_logger("strongroom.forwarding")
 
-# The limit for all peers together. Further requests are rejected, and the peer reports that to its client.
+# The limits on running requests, for all peers together. Further requests are rejected.
 RUNNING_MAX: Final = 4096
 RUNNING_BYTES_MAX: Final = 256 << 20
 LINKS_PER_PEER_MAX: Final = 4
@@ -70,7 +70,7 @@ class ForwardReceiver:
         for link in self._links:
             if not link.is_trusted(credentials.trusted_cas):
                 link.announce_shutdown()
-                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.abort)
+                asyncio.get_running_loop().call_later(RETIRED_CA_GRACE_SECONDS, link.abort)
 
     async def close(self, grace_seconds: float = 0.0) -> None:
         """Announce shutdown, let running requests finish within the grace period, then close. Idempotent."""
@@ -138,9 +138,9 @@ class ForwardReceiver:
 class _ReceiverLink(ForwardLink):
     """A connection from another node."""
 
-    def __init__(self, owner: ForwardReceiver) -> None:
+    def __init__(self, receiver: ForwardReceiver) -> None:
         super().__init__()
-        self._owner = owner
+        self._receiver = receiver
         self._last_request_number = 0
         self._is_closing = False
         self._running: dict[int, asyncio.Future[Any]] = {}
@@ -158,15 +158,15 @@ class _ReceiverLink(ForwardLink):
 
     def on_open(self) -> None:
         """Register with the receiver."""
-        self._owner.register_link(self)
+        self._receiver.register_link(self)
 
     def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.rejection_log.report_rejection(reason, self.peer or self.remote_address)
+        self._receiver.rejection_log.report_rejection(reason, self.peer or self.remote_address)
 
     def on_close(self) -> None:
         """Unregister from the receiver and cancel this link's requests."""
-        self._owner.unregister_link(self)
+        self._receiver.unregister_link(self)
         for task in self._running.values():
             task.cancel()
 
@@ -193,28 +193,28 @@ class _ReceiverLink(ForwardLink):
     def _start_request(self, request_frame: RequestFrame) -> None:
         if request_frame.number <= self._last_request_number:
             raise ForwardFrameInvalid("received a duplicate or out-of-order request number")
-        owner = self._owner
+        receiver = self._receiver
         if self._is_closing:
             return  # the shutdown frame has already notified the peer
         self._last_request_number = request_frame.number
-        if not owner.is_member(self.peer):
+        if not receiver.is_member(self.peer):
             self.send_frame(RejectFrame(request_frame.number, "this node is no longer a member of the cluster"))
-        elif not owner.reserve_capacity(len(request_frame.payload)):
+        elif not receiver.reserve_capacity(len(request_frame.payload)):
             self.send_frame(RejectFrame(request_frame.number, "the active node is busy"))
         else:
-            task = owner.start_task(self._handle_request(request_frame))
+            task = receiver.start_task(self._handle_request(request_frame))
             self._running[request_frame.number] = task
             task.add_done_callback(lambda _: self._finish_request(request_frame.number, len(request_frame.payload)))
 
     def _finish_request(self, number: int, size: int) -> None:
         self._running.pop(number, None)
-        self._owner.release_capacity(size)
+        self._receiver.release_capacity(size)
 
     async def _handle_request(self, request_frame: RequestFrame) -> None:
         timeout_seconds = min(request_frame.timeout_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
         try:
             async with asyncio.timeout(timeout_seconds):
-                header, payload = await self._owner.handler(
+                header, payload = await self._receiver.handler(
                     ForwardedRequest(self.peer, request_frame.header, request_frame.payload, timeout_seconds)
                 )
             response_frame = encode(ResponseFrame(request_frame.number, header, payload), self.peer_format)

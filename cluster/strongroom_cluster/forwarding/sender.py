@@ -206,9 +206,9 @@ class LocalProcessSender(ForwardSender):
 class _SenderLink(ForwardLink):
     """A connection to the active node, with its pending requests."""
 
-    def __init__(self, owner: ForwardSender) -> None:
+    def __init__(self, sender: ForwardSender) -> None:
         super().__init__()
-        self._owner = owner
+        self._sender = sender
         self._in_flight: dict[int, asyncio.Future[ForwardedResponse]] = {}
         self._last_request_number = 0
         self._is_retired = False
@@ -266,17 +266,17 @@ class _SenderLink(ForwardLink):
 
     def on_open(self) -> None:
         """Register with the sender."""
-        self._owner.register_link(self)
+        self._sender.register_link(self)
 
     def on_rejected(self, reason: str) -> None:
         """Report the rejection."""
-        self._owner.rejection_log.report_rejection(reason, self.peer or self.remote_address)
+        self._sender.rejection_log.report_rejection(reason, self.peer or self.remote_address)
 
     def on_close(self) -> None:
         """Wake all waiters, and fail pending requests with ForwardOutcomeUnknown."""
         self._welcome.set()
         self._writable.set()
-        self._owner.unregister_link(self)
+        self._sender.unregister_link(self)
         self._fail_requests_above(0, ForwardOutcomeUnknown("the connection to the active node was lost"))
 
     def on_unwritable(self) -> None:

@@ -27,7 +27,10 @@ class MySQLAddress:
 
 
 def split_server_address(address: str) -> tuple[str, int]:
-    """Split `host`, `host:port` or `[v6]:port`. Raises MySQLSettingInvalid without the value, which may be a DSN."""
+    """Split `host`, `host:port` or `[v6]:port`.
+
+    Raises MySQLSettingInvalid. Its message omits the address, which may be a DSN with a password.
+    """
     host, separator, port = address.rpartition(":")
     if not separator or address.endswith("]"):
         host, port = address, str(DEFAULT_PORT)

@@ -22,7 +22,7 @@ from strongroom_cluster.stalls.timer import SteppedTimer
 from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, GuardedConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
-"""A timeout grows with the data at this rate. A busy server stored 8 MiB in a second."""
+"""The slowest transfer rate that a statement's timeout allows for. A busy server stored 8 MiB in a second."""
 
 PROFILE_SECONDS_MAX: Final = 5.0
 """How long the server's variables are cached. An operator may enable semisynchronous replication at any time."""
@@ -48,8 +48,8 @@ _UNKNOWN_OUTCOME_ERRORS: Final = frozenset(
 )
 """Errors of the binary log, the commit, the network or a kill, and "unknown error". None of them proves a rollback."""
 _SERVER_ERRORS: Final = (range(1000, 2000), range(3000, 7000))
-"""Other numbers come from the driver or from a proxy, which cannot know what the server did."""
-# The driver raises the last four for a stream that it has closed, and for a peer that is no MySQL server.
+"""The server's error numbers. Others come from the driver or from a proxy, which cannot know what the server did."""
+# Besides OSError, the driver raises these for a closed stream, and for a peer that is not a MySQL server.
 _CONNECTION_ERRORS: Final = (OSError, RuntimeError, AttributeError, ValueError, struct.error, IndexError)
 
 

@@ -17,7 +17,7 @@ _log = structlog.get_logger("strongroom.mysql")
 
 PING_INTERVAL_SECONDS: Final = 1.0
 IDLE_TIMEOUT_SECONDS: Final = 10
-"""The server frees the lock of a vanished node after this long, so within `DUPLICATE_NODE_WAIT_SECONDS`."""
+"""The server frees an unreachable node's lock after this idle time. It must be below `DUPLICATE_NODE_WAIT_SECONDS`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -99,7 +99,7 @@ class Tables:
 
 @dataclass(frozen=True, slots=True)
 class LockNames:
-    """Builds SQL expressions for the names of locks, which may have 64 characters."""
+    """Builds SQL expressions for the names of locks, which are limited to 64 characters."""
 
     prefix: str
 

@@ -8,10 +8,10 @@ from typing import Final
 from strongroom_cluster.database.port import DatabaseUnsupported
 
 PACKET_BYTES_MIN: Final = 2 << 20
-"""A snapshot part of 1 MiB must fit in one statement, in base64."""
+"""The smallest supported `max_allowed_packet`. A snapshot part of 1 MiB must fit in one statement, in base64."""
 
 SEMISYNC_TIMEOUT_MILLISECONDS_MIN: Final = 86_400_000
-"""The servers have no infinite timeout. A day is enough to notice that a replica is lost."""
+"""The shortest semisync timeout without a warning. It cannot be infinite; a day suffices to notice a lost replica."""
 
 # MySQL renamed the variables in 8.0.26; the plugin that is loaded decides which names exist.
 _SEMISYNC: Final = {"rpl_semi_sync_source": "wait_no_replica", "rpl_semi_sync_master": "wait_no_slave"}

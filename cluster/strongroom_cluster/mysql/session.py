@@ -30,7 +30,10 @@ from strongroom_storage.crypto.entropy import random_bytes
 _log = structlog.get_logger("strongroom.mysql")
 
 RENEW_INTERVAL_SECONDS: Final = 0.5
-"""An append renews the lease first if it is this old. An idle leader renews a second later, so within half a lease."""
+"""The age of the lease at which an append renews it first.
+
+An idle leader renews one second after its last append, so renewals are at most half a lease duration apart.
+"""
 
 # Rows deleted per statement. The binary log gets a copy of each, and deleting parts blocks appends.
 _DELETE_ENTRIES_MAX: Final = 100
@@ -123,7 +126,7 @@ class MySQLSession:
         return rows[0][0] if rows else ""
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Raise the format if the rows of the nodes that hold their locks show that all of them read it."""
+        """Raise the format if all `node_ids` hold their locks, and every node that holds its lock reads that format."""
         is_running = f"IS_USED_LOCK({self._registration.locks.build_node_name('node')}) IS NOT NULL"
         rows = await self._query(f"SELECT node, format FROM {self._tables.nodes} WHERE {is_running}")
         formats = {quote_text(node): node_format for node, node_format in rows}
@@ -176,8 +179,8 @@ class MySQLSession:
     async def _commit_dummy_write(self) -> None:
         """Commit a write, which proves two things about what this session has read.
 
-        It is durable, because the redo log is synced in order. With synchronous replication it is also on a replica
-        that still follows this server, because the binary log is acknowledged in order.
+        That data is durable, because the redo log is synced in order. With synchronous replication it is also on a
+        replica that still follows this server, because the binary log is acknowledged in order.
         """
         await self._execute(self._registration.build_upsert(self._tables))
 
@@ -214,7 +217,7 @@ class MySQLSession:
         return 0
 
     async def _lock_next_term(self, term: int) -> int:
-        """Choose a later term and take its lock. A failure raises, because 0 would mean that `term` is fenced."""
+        """Choose a later term and take its lock. Raises DatabaseRejected, as 0 would mean that `term` is fenced."""
         for _ in range(_TERM_ATTEMPTS_MAX):
             next_term = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
             if (await self._query(f"SELECT GET_LOCK({self._registration.locks.build_term_name(next_term)}, 0)"))[0][0]:

@@ -165,24 +165,24 @@ class JoinChallenger:
 
     def __init__(self, join_key: SecretBytes) -> None:
         self._join_key = SecretBytes(join_key.reveal())
-        self._salts: list[_SaltedKey] = []
+        self._salted_keys: list[_SaltedKey] = []
         self._solved_challenges: dict[bytes, float] = {}
 
     def wipe(self) -> None:
         """Wipe the join key when the node is sealed. This invalidates outstanding challenges."""
         self._join_key.wipe()
-        self._salts = []
+        self._salted_keys = []
 
     def issue_challenge(self, node_id: str, now: float) -> bytes:
         """Issue a challenge for one node: salt | encrypted nonce, ID and expiry. Raises JoinRejected."""
         validate_node_id(node_id)
-        if not self._salts or self._salts[0].aead.encryptions >= CHALLENGES_PER_SALT_MAX:
+        if not self._salted_keys or self._salted_keys[0].aead.encryptions >= CHALLENGES_PER_SALT_MAX:
             new_salt = random_bytes(_SALT_BYTES)
-            self._salts = [
+            self._salted_keys = [
                 _SaltedKey(new_salt, AEAD(_derive_subkey(self._join_key, new_salt, _CHALLENGE_LABEL))),
-                *self._salts[:1],
+                *self._salted_keys[:1],
             ]
-        current = self._salts[0]
+        current = self._salted_keys[0]
         plaintext = codec.pack([random_bytes(_NONCE_BYTES), node_id, now + CHALLENGE_TTL_SECONDS])
         return current.salt + current.aead.seal(plaintext, _CHALLENGE_LABEL + current.salt)
 
@@ -222,9 +222,9 @@ class JoinChallenger:
     def _decrypt_own_challenge(self, challenge: bytes) -> tuple[bytes, str, float] | None:
         if len(challenge) > CHALLENGE_BYTES_MAX:
             return None
-        salt = next((salt for salt in self._salts if challenge.startswith(salt.salt)), None)
+        salted_key = next((key for key in self._salted_keys if challenge.startswith(key.salt)), None)
         try:
-            return None if salt is None else _read_challenge(salt.aead, challenge)
+            return None if salted_key is None else _read_challenge(salted_key.aead, challenge)
         except FrameInvalid:
             return None
 

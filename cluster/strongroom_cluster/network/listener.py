@@ -138,8 +138,8 @@ class ClusterListener:
 class _ALPNDispatcher(asyncio.Protocol):
     """An authenticated connection that delegates all events to the protocol negotiated with ALPN."""
 
-    def __init__(self, owner: ClusterListener, remote_address: str) -> None:
-        self._owner = owner
+    def __init__(self, listener: ClusterListener, remote_address: str) -> None:
+        self._listener = listener
         self.remote_address = remote_address
         self._link: asyncio.Protocol | None = None
         self.is_dispatched = False
@@ -148,14 +148,14 @@ class _ALPNDispatcher(asyncio.Protocol):
         """Hand the connection to the protocol that was chosen."""
         self.is_dispatched = True
         alpn_protocol = transport.get_extra_info("ssl_object").selected_alpn_protocol()
-        create_link = self._owner.protocols.get(alpn_protocol or "")
+        create_link = self._listener.protocols.get(alpn_protocol or "")
         if create_link is None:
-            self._owner.rejection_log.report_rejection(
+            self._listener.rejection_log.report_rejection(
                 "the peer uses an unsupported protocol or version", self.remote_address
             )
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
-        self._owner.register_connection(self)
+        self._listener.register_connection(self)
         self._link = create_link()
         self._link.connection_made(transport)
 
@@ -180,7 +180,7 @@ class _ALPNDispatcher(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Release the connection slot and notify the negotiated protocol."""
-        self._owner.unregister_connection(self)
+        self._listener.unregister_connection(self)
         if self._link is not None:
             self._link.connection_lost(exc)
 

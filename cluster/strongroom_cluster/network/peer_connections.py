@@ -104,7 +104,8 @@ class PeerConnections:
         """Start listening. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.rejection_log)
-        # The server's order decides, and a stall reporter also offers forwarding, for older nodes.
+        # Stall notices come first: ALPN follows the server's order, and a stall reporter also offers the forwarding
+        # protocol, for older nodes.
         protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.notices.create_link}
         protocols |= dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:

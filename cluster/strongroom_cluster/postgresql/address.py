@@ -12,7 +12,8 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.postgresql.tls import SystemTLS, needs_system_cas
 from strongroom_storage.conninfo import SYSTEM_CAS, Conninfo, ConninfoInvalid, parse_parameters, resolve_parameters
 
-_VARIABLES: Final = {
+# The connection parameter that each of libpq's environment variables sets.
+_PARAMETER_NAMES: Final = {
     "PGDATABASE": "dbname",
     "PGHOST": "host",
     "PGPASSWORD": "password",
@@ -49,7 +50,7 @@ def parse_connection_url(text: str, environ: Mapping[str, str] = os.environ) -> 
 
     As in libpq, a missing parameter comes from the service file, else from the environment.
     """
-    defaults = {name: environ[variable] for variable, name in _VARIABLES.items() if environ.get(variable)}
+    defaults = {name: environ[variable] for variable, name in _PARAMETER_NAMES.items() if environ.get(variable)}
     try:
         parameters = parse_parameters(text, strict=True, shell_quoting=True)
         info = resolve_parameters(defaults | _read_service(defaults | parameters) | parameters, strict=True)
@@ -69,7 +70,7 @@ def parse_connection_url(text: str, environ: Mapping[str, str] = os.environ) -> 
 
 
 def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Read the parameters of the `service` that is named, if one is. Raises ConnectionURLInvalid."""
+    """Read the service file's section for the `service` parameter, if it is set. Raises ConnectionURLInvalid."""
     if "service" not in parameters:
         return {}
     file = os.path.expanduser(parameters.get("servicefile", "~/.pg_service.conf"))  # noqa: PTH111 -- never raises
@@ -82,7 +83,7 @@ def _read_service(parameters: Mapping[str, str]) -> dict[str, str]:
 
 
 def _require_files(info: Conninfo) -> None:
-    """Name a missing certificate file, which the driver would report without its name. Raises ConnectionURLInvalid."""
+    """Raise ConnectionURLInvalid if a certificate file is missing. The driver's error would not say which one."""
     if info.sslmode not in {"require", "verify-ca", "verify-full"}:
         return
     for name in ("sslrootcert", "sslcert"):

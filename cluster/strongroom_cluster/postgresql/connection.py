@@ -103,7 +103,7 @@ class PostgresqlConnection:
         return rows
 
     async def create_if_missing(self, lock: int, create: str, find: str, *arguments: object) -> None:
-        """Run the script `create` unless the query `find` returns a row.
+        """Run the script `create` unless the query `find` returns a row, while holding the advisory lock `lock`.
 
         Raises DatabaseUnreachable or DatabaseRejected.
         """
@@ -140,7 +140,7 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) 
 
 
 async def require_session_mode(address: DatabaseAddress, server: tuple[str, int], name: str) -> None:
-    """Check that each connection to a server keeps a backend to itself, as locks and settings need.
+    """Check that each connection has a dedicated backend process, which session locks and settings require.
 
     A pooler in transaction mode either reuses the backend that was released last, so that two clients see the same
     one, or rotates them, so that one client sees several. The probe leaves no setting and no prepared statement on a

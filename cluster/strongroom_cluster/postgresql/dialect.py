@@ -20,14 +20,14 @@ class PostgresqlDialect:
         self._address = address
         process_id = int.from_bytes(random_bytes(4), "big") >> 1
         self._context = SessionContext(table, may_create, process_id, build_statements(table))
-        self._probed: set[int] = set()  # servers that are known to be in session mode
+        self._session_mode_servers: set[int] = set()  # indexes of the servers that passed `require_session_mode`
 
     async def connect(self, server: int, node_id: str) -> DatabaseSession:
         """Open a session; see `DatabaseDialect`."""
         host, name = self._address.servers[server], f"strongroom {node_id}"
-        if server not in self._probed:
+        if server not in self._session_mode_servers:
             await require_session_mode(self._address, host, name)
-            self._probed.add(server)
+            self._session_mode_servers.add(server)
         connection = await connect(self._address, host, name)
         risks = list_durability_risks(connection.fsync, connection.standby_names, self.server_count)
         return PostgresqlSession(connection, self._context, node_id, risks)

@@ -3,8 +3,10 @@
 import re
 from typing import Final
 
-_METHOD: Final = re.compile(r"\s*(?:(?:FIRST|ANY)\s+)?([0-9]+)\s*\((.*)\)\s*", re.IGNORECASE | re.DOTALL)
-_NAME: Final = re.compile(r'"(?:""|[^"])*"|[^\s,"]+')
+_STANDBY_COUNT_AND_NAMES: Final = re.compile(
+    r"\s*(?:(?:FIRST|ANY)\s+)?([0-9]+)\s*\((.*)\)\s*", re.IGNORECASE | re.DOTALL
+)
+_STANDBY_NAME: Final = re.compile(r'"(?:""|[^"])*"|[^\s,"]+')
 _FAILOVER_RISK: Final = (
     "after a failover the old primary can continue to acknowledge writes, and those are lost unless it is stopped"
     " before a standby is promoted"
@@ -20,9 +22,9 @@ def list_durability_risks(fsync: str, standby_names: str, host_count: int) -> li
     risks = []
     if fsync != "on":
         risks.append("the database runs with fsync = off: a power failure loses or corrupts acknowledged writes")
-    method = _METHOD.fullmatch(standby_names)
-    required = int(method[1]) if method else 1
-    names = [name.strip('"') for name in _NAME.findall(method[2] if method else standby_names)]
+    match = _STANDBY_COUNT_AND_NAMES.fullmatch(standby_names)
+    required = int(match[1]) if match else 1
+    names = [name.strip('"') for name in _STANDBY_NAME.findall(match[2] if match else standby_names)]
     if "*" in names:
         risks.append(f"synchronous_standby_names lets any standby confirm a commit (*): with several, {_FAILOVER_RISK}")
     elif required < len(names):

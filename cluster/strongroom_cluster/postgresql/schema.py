@@ -13,19 +13,19 @@ from strongroom_cluster.database.port import FETCH_BYTES_MAX, FETCH_ENTRIES_MAX,
 from strongroom_cluster.formats import LATEST_FORMAT
 
 NAME_BYTES_MAX: Final = 56
-"""PostgreSQL truncates names to 63 bytes, and the longest suffix is `_states`."""
+"""The longest table name prefix. PostgreSQL truncates names to 63 bytes, and the longest suffix is `_states`."""
 
 # Dead rows come from updates of the leader row and from bulk deletes. Their number is unrelated to the table size, so
 # autovacuum uses a fixed threshold.
-_VACUUM: Final = "autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000"
+_AUTOVACUUM_OPTIONS: Final = "autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000"
 
 _TABLES: Final = f"""
 CREATE TABLE {{lead}} (
   term bigint PRIMARY KEY, holder text NOT NULL, address text NOT NULL, renewed timestamptz NOT NULL,
   backend int NOT NULL, started timestamptz, history uuid NOT NULL, format int NOT NULL
-) WITH (fillfactor = 10, {_VACUUM});
+) WITH (fillfactor = 10, {_AUTOVACUUM_OPTIONS});
 CREATE TABLE {{log}} (index bigint PRIMARY KEY, term bigint NOT NULL, data bytea NOT NULL)
-  WITH ({_VACUUM}, toast.autovacuum_vacuum_scale_factor = 0, toast.autovacuum_vacuum_threshold = 5000);
+  WITH ({_AUTOVACUUM_OPTIONS}, toast.autovacuum_vacuum_scale_factor = 0, toast.autovacuum_vacuum_threshold = 5000);
 CREATE TABLE {{states}} (id bigint PRIMARY KEY, index bigint NOT NULL, term bigint NOT NULL, parts int NOT NULL);
 CREATE TABLE {{state}} (id bigint, part int, data bytea NOT NULL, PRIMARY KEY (id, part))
   WITH (toast.autovacuum_vacuum_scale_factor = 0, toast.autovacuum_vacuum_threshold = 5000);
@@ -76,17 +76,18 @@ class Statements:
     delete_orphaned_parts: str
 
 
-# A read that commits: with synchronous standbys, a deposed primary cannot complete it. PostgreSQL checks the privilege
-# for the function even in a branch that is not taken, so statements come with and without it.
+# Emits a WAL record, so that a read has to commit. With synchronous standbys, a deposed primary cannot commit.
+# PostgreSQL checks the function's privilege even in a branch that is not taken, so each read also has a variant
+# without this call.
 _VERIFY_PRIMARY: Final = "pg_logical_emit_message(true, 'strongroom', '')"
-_CONNECTED: Final = (
+_IS_HOLDER_CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
 )
 _LAST_INDEX: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
 _LEADER_ROW: Final = (
     "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS silence_seconds, "
-    + _CONNECTED.format(row="l")
+    + _IS_HOLDER_CONNECTED.format(row="l")
     + f" AS is_connected, {_LAST_INDEX} AS last_index, l.format,"
     + " current_setting('synchronous_standby_names') AS standbys"
 )
@@ -151,7 +152,7 @@ _TEMPLATES: Final = Statements(
     ),
     take_leadership=(
         f"UPDATE {{lead}} AS l SET term = {_NEXT_TERM}, holder = $2, address = $3, {_ASSIGN_TO_THIS_SESSION}"
-        f" WHERE term = $1 AND (holder = '' OR NOT {_CONNECTED.format(row='l')}"
+        f" WHERE term = $1 AND (holder = '' OR NOT {_IS_HOLDER_CONNECTED.format(row='l')}"
         " OR abs(extract(epoch FROM clock_timestamp() - renewed)) > $4) RETURNING term"
     ),
     append=(

@@ -91,7 +91,7 @@ class PostgresqlSession:
         return (duplicates[0]["host"] or "") if duplicates else None
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Raise the format if the advisory locks show that all nodes read it."""
+        """Raise the format to `number` if the advisory locks show that all nodes support that format."""
         return bool(await self._query(self._sql.upgrade_format, term, number, list(node_ids)))
 
     async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
@@ -109,7 +109,7 @@ class PostgresqlSession:
         return _parse_leader_row(rows[0]), entries
 
     async def _read(self, query: str, verifying_query: str, *arguments: object) -> list[Any]:
-        """Run `query`, or `verifying_query` if the server has synchronous standbys, which it may get at any time."""
+        """Run `query`, or `verifying_query` if the server has synchronous standbys. They can be added at any time."""
         rows = [] if self._context.has_standbys else await self._query(query, *arguments)
         if not rows or rows[0]["standbys"]:
             rows = await self._run_verifying_query(verifying_query, *arguments)
@@ -129,7 +129,7 @@ class PostgresqlSession:
             raise
 
     async def take_leadership(self, term: int, address: str) -> int:
-        """Start a term if leadership is free."""
+        """Start a new term if no other node holds the leader's lease."""
         rows = await self._query(self._sql.take_leadership, term, self._node_id, address, LEASE_SECONDS)
         return int(rows[0]["term"]) if rows else 0
 
@@ -143,7 +143,7 @@ class PostgresqlSession:
         return bool(await self._query(self._sql.renew, term))
 
     async def release(self, term: int) -> None:
-        """Mark leadership as free."""
+        """Release the leader's lease."""
         await self._query(self._sql.release, term)
 
     async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:

@@ -16,7 +16,7 @@ _VERSIONS: Final = {
 
 
 def needs_system_cas(info: Conninfo) -> bool:
-    """Return whether the server must be verified, and no file has the CAs for that."""
+    """Return whether the server must be verified with the system's CAs, because no CA file applies."""
     is_verified = info.sslmode in {"verify-ca", "verify-full"}
     return is_verified and _find_file(info, "sslrootcert", "root.crt") in {None, SYSTEM_CAS}
 

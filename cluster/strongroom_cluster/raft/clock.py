@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 
 source: Callable[[], float] = time.monotonic
-"""What `now` reads. A simulator replaces it."""
+"""The clock function that `now` calls. The simulator replaces it."""
 
 
 def now() -> float:

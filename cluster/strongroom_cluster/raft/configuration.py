@@ -31,7 +31,7 @@ class ClusterConfiguration:
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
         self.cluster_disks = ClusterDiskStatus()
-        self.removed_peers: dict[str, tuple[str, float]] = {}  # address and deadline of each removed node
+        self.removed_peers: dict[str, tuple[str, float]] = {}  # address, and deadline to deliver its removal entry
         self.quorum_recovery = context.quorum_recovery
         self.excluded_by: set[str] = set()  # nodes reporting that this node is not a member
         self._members_index = 0  # index of the current configuration entry

@@ -37,7 +37,7 @@ class SnapshotWriter(Protocol):
 
     index: int
     offset: int  # bytes received
-    stored: int  # bytes written
+    stored: int  # bytes written to disk
 
     @property
     def failure(self) -> BaseException | None:

@@ -58,7 +58,7 @@ class RaftCore:
         self.stalls = StallTolerance(context, raft, self.elections)
         self.catchup = SnapshotCatchup(context, raft, configuration, self)
         self.restore_coordinator = RestoreCoordinator(context, raft, configuration, self)
-        self.followers = LeaderReplication(
+        self.leader_replication = LeaderReplication(
             context,
             raft,
             configuration,
@@ -66,7 +66,7 @@ class RaftCore:
             catchup=self.catchup,
             restore_coordinator=self.restore_coordinator,
         )
-        self.follower = FollowerReplication(
+        self.follower_replication = FollowerReplication(
             context,
             raft,
             configuration,
@@ -79,14 +79,14 @@ class RaftCore:
             context,
             raft,
             configuration,
-            followers=self.followers,
-            follower=self.follower,
+            leader_replication=self.leader_replication,
+            follower_replication=self.follower_replication,
             follower_reads=follower_reads,
             wake=wake,
         )
         self.entries = EntryPipeline(
             context, raft, configuration,
-            disks=self.disks, restore_coordinator=self.restore_coordinator, followers=self.followers,
+            disks=self.disks, restore_coordinator=self.restore_coordinator, leader_replication=self.leader_replication,
             reads=follower_reads, wake=wake,
         )  # fmt: skip
         self.restore_coordinator.delete_unreferenced()
@@ -97,17 +97,17 @@ class RaftCore:
 
     @property
     def is_sole_leader(self) -> bool:
-        """Return whether this node leads as the only voter, so that it has applied every acknowledged write."""
+        """Return whether this node is the leader and the only voter. It has then applied every acknowledged write."""
         return len(self.configuration.members.voters) == 1 and self.raft.is_established_leader and self.failure is None
 
     @property
     def is_replicating(self) -> bool:
-        """Return whether this node leads other voters, without whose acknowledgment it commits no entry."""
+        """Return whether this node is the leader and needs acknowledgments from other voters to commit an entry."""
         return self.raft.is_leader and len(self.configuration.members.voters) > 1
 
     @property
     def has_only_entries_to_write(self) -> bool:
-        """Return whether a pump can wait for the next journal write, because nothing else can commit before it."""
+        """Return whether the next journal write is the only pending work, so that the driver can skip the pump."""
         journal = self.journal
         is_writable = journal.is_dirty and not journal.is_full  # a pump reports a full disk
         return is_writable and self.is_sole_leader and self.raft.applied_index == journal.durable_index
@@ -126,13 +126,13 @@ class RaftCore:
         )
         return is_low_on_space and self.raft.is_leader
 
-    def propose(self, command: bytes, on_settled: ProposalCallback) -> int:
+    def propose(self, command: bytes, on_resolved: ProposalCallback) -> int:
         """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
         self._require_proposable()
         self.stats.proposed += 1
-        return self.entries.append(bytes([KIND_COMMAND]) + command, on_settled)
+        return self.entries.append(bytes([KIND_COMMAND]) + command, on_resolved)
 
-    def change_members(self, members: Members, on_settled: ProposalCallback) -> int:
+    def change_members(self, members: Members, on_resolved: ProposalCallback) -> int:
         """Append a configuration, which takes effect immediately.
 
         Raises MembershipChangeRejected or ProposalRejected.
@@ -143,13 +143,13 @@ class RaftCore:
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
             raise ProposalRejected("the leader must transfer leadership before it is removed")
-        index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), on_settled)
+        index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), on_resolved)
         self.configuration.adopt_latest()
         return index
 
-    def append(self, data: bytes, on_settled: ProposalCallback) -> int:
+    def append(self, data: bytes, on_resolved: ProposalCallback) -> int:
         """Append an entry of any kind and return its index. The caller must check `may_propose`."""
-        return self.entries.append(data, on_settled)
+        return self.entries.append(data, on_resolved)
 
     def _require_proposable(self) -> None:
         if not self.may_propose:
@@ -163,8 +163,8 @@ class RaftCore:
     def abandon_proposal(self, index: int) -> None:
         """Abandon a proposal that timed out.
 
-        The entry may still commit, so the leader steps down and can serve again only once its log is resolved. If the
-        cause is lack of disk space, it remains leader to serve reads and rejects proposals until the entry is applied.
+        The entry may still commit, so the leader steps down; a later term commits or overwrites the entry. If the
+        cause is lack of disk space, the leader stays to serve reads and rejects proposals until the entry is applied.
         """
         self.entries.pending.pop(index, None)
         if self.lacks_space:
@@ -246,7 +246,7 @@ class RaftCore:
         """Rejoin as after a restart: wait an election timeout for a leader before campaigning."""
         self.configuration.excluded_by.clear()
         self.elections.record_leader_contact()
-        self.raft.resign()
+        self.raft.step_down()
         self.elections.campaign_if_alone()
 
     def fail(self, error: BaseException) -> None:
@@ -270,7 +270,7 @@ class RaftCore:
             current_time = now()
             if self.configuration.removed_peers:
                 self.configuration.release_removed_peers(current_time)
-            self.reads.fail_stale_role_reads()
+            self.reads.fail_reads_of_previous_role()
             if self.raft.is_leader:
                 self._run_leader_duties(current_time)
             else:
@@ -286,11 +286,11 @@ class RaftCore:
 
     def _run_leader_duties(self, current_time: float) -> None:
         """Replicate new entries and perform the leader's other periodic work."""
-        if self.followers.is_round_due(current_time):
+        if self.leader_replication.is_round_due(current_time):
             self.raft.send_entries()
         else:
             self.reads.send_requests(current_time)
-        self.followers.complete_confirmed_reads()
+        self.leader_replication.complete_confirmed_reads()
         members = self.configuration.find_members_to_propose()
         if members is not None and self.may_propose and not self.lacks_space:
             self.change_members(members, lambda _index: None)
@@ -319,7 +319,7 @@ class RaftCore:
         with self._fail_stop:
             self.journal.mark_written()
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
-            self.follower.send_deferred_ack()
+            self.follower_replication.send_deferred_ack()
             self.catchup.install_if_ready()
             if not (may_skip_pump and self._is_waiting_for_peers()):
                 self.wake()
@@ -372,12 +372,12 @@ class RaftCore:
     def _dispatch_message(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
         match message:
             case wire.AppendEntries():
-                self.follower.on_append(peer, message)
+                self.follower_replication.on_append(peer, message)
             case wire.AppendResponse() if message.term > self.raft.term:
                 if peer in self.configuration.members:
                     self.elections.enter_term(message.term)
             case wire.AppendResponse():
-                self.followers.on_ack(peer, message)
+                self.leader_replication.on_ack(peer, message)
             case wire.VoteRequest():
                 self.elections.on_vote_request(peer, message)
             case wire.Vote():
@@ -390,10 +390,10 @@ class RaftCore:
                 if self.configuration.is_voter and not self.space.is_full:
                     self.raft.handle_timeout_now(peer, message.term)
             case wire.SnapshotPart():
-                if self.follower.accept_leader(peer, message.term, message.round):
+                if self.follower_replication.accept_leader(peer, message.term, message.round):
                     self.catchup.on_part(peer, message)
             case wire.SnapshotAck():
-                self.followers.on_snapshot_ack(peer, message)
+                self.leader_replication.on_snapshot_ack(peer, message)
             case wire.NotMember():
                 self.configuration.record_not_member(peer)
             case wire.StagePart() | wire.StageAck() | wire.StageEnd():
@@ -420,7 +420,7 @@ class _CallbackDispatcher:
 
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
-        self._core.followers.send_round()
+        self._core.leader_replication.send_round()
 
     def apply_committed(self) -> None:
         """Apply the entries that are committed and durable."""
@@ -436,7 +436,7 @@ class _CallbackDispatcher:
         core.configuration.begin_term()
         core.deferred_ack.drop()
         core.transfer.end()
-        core.followers.begin_term()
+        core.leader_replication.begin_term()
         core.entries.abandoned_index = 0
         core.restore_coordinator.on_elected_leader()
         core.configuration.update_cluster_disks()

@@ -62,7 +62,7 @@ class Elections:
     def on_leader_disconnected(self) -> None:
         """Campaign soon, and allow others to, because the leader disconnected, as when its process exits.
 
-        A leader that other nodes still hear from is safe, because they deny the pre-vote.
+        This cannot depose a leader that other nodes still hear from, because they deny the pre-vote.
         """
         self._is_leader_lost = True
         delay = self._context.timings.compute_lost_leader_delay(self._context.random())
@@ -76,7 +76,7 @@ class Elections:
         self._raft.postpone_election()
         return True
 
-    def extend_timeout(self, seconds: float) -> None:
+    def extend_election_timeout(self, stall_seconds: float) -> None:
         """Extend the election timeout after this node has stalled: the leader's heartbeats may still be unread."""
         raft, timings = self._raft, self._context.timings
         if (
@@ -85,15 +85,15 @@ class Elections:
             and not self._has_won_pre_vote
             and raft.leader is not None
         ):
-            raft.election_deadline = min(raft.election_deadline + seconds, now() + timings.election_seconds_max)
+            raft.election_deadline = min(raft.election_deadline + stall_seconds, now() + timings.election_seconds_max)
 
     @property
     def is_following(self) -> bool:
         """Return whether this node has recently heard from another node that is leader."""
-        return self._is_leader_fresh and not self._raft.is_leader
+        return self._has_live_leader and not self._raft.is_leader
 
     @property
-    def _is_leader_fresh(self) -> bool:
+    def _has_live_leader(self) -> bool:
         is_recent = now() - self._leader_contact_at < self._context.timings.election_seconds_min
         return self._raft.is_leader or (is_recent and not self._is_leader_lost)
 
@@ -117,13 +117,13 @@ class Elections:
         except JournalFull as error:
             self._record_save_failure(error)
         if self._raft.is_leader:
-            self._raft.resign()
+            self._raft.step_down()
         return False
 
     def step_down(self, reason: str) -> None:
         """Step down without changing the term."""
         self._step_down_reason = reason
-        self._raft.resign()
+        self._raft.step_down()
 
     # Campaigning
 
@@ -133,7 +133,7 @@ class Elections:
         try:
             self._raft.tick()
         except JournalFull as error:
-            self._raft.resign()  # it had become a candidate but sent no RequestVote
+            self._raft.step_down()  # this node had become a candidate but sent no RequestVote
             self._record_save_failure(error)
         self._is_transfer = False
 
@@ -214,7 +214,7 @@ class Elections:
         """Grant or deny a pre-vote request."""
         self._configuration.discard_unwritten()
         journal, events = self._context.journal, self._context.events
-        if self._is_leader_fresh:
+        if self._has_live_leader:
             reason = "a leader is active"
         elif message.term <= self._raft.term:
             reason = "its term is stale"
@@ -246,7 +246,7 @@ class Elections:
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
         """Handle a RequestVote. pysyncobj decides based on the term and the log."""
         if (
-            self._is_leader_fresh and not message.is_transfer
+            self._has_live_leader and not message.is_transfer
         ) or self._context.journal.ack_watermark.has_missing_entries:
             return
         is_newer = message.term > self._raft.term

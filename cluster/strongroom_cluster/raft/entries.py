@@ -22,7 +22,7 @@ _APPLY_BATCH_ENTRIES: Final = 64
 
 class _PendingProposal(NamedTuple):
     term: int
-    on_settled: ProposalCallback
+    on_resolved: ProposalCallback
 
 
 class EntryPipeline:
@@ -40,7 +40,7 @@ class EntryPipeline:
         *,
         disks: DiskMonitor,
         restore_coordinator: RestoreCoordinator,
-        followers: LeaderReplication,
+        leader_replication: LeaderReplication,
         reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
@@ -49,25 +49,25 @@ class EntryPipeline:
         self._configuration = configuration
         self._disks = disks
         self._restore_coordinator = restore_coordinator
-        self._followers = followers
+        self._leader_replication = leader_replication
         self._reads = reads
         self._wake = wake
         self.pending: dict[int, _PendingProposal] = {}
         self.abandoned_index = 0
 
-    def append(self, data: bytes, on_settled: ProposalCallback) -> int:
+    def append(self, data: bytes, on_resolved: ProposalCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
         journal, term = self._context.journal, self._raft.term
         index = journal.last_index + 1
         journal.add(data, index, term)
-        self.pending[index] = _PendingProposal(term, on_settled)
+        self.pending[index] = _PendingProposal(term, on_resolved)
         self._wake()
         return index
 
     def apply_committed(self) -> None:
         """Apply committed entries that are durable locally.
 
-        After a crash, a store ahead of its journal looks corrupt.
+        Applying an unsynced entry could leave the store ahead of the journal after a crash, which counts as corruption.
         """
         raft, journal, space = self._raft, self._context.journal, self._context.space
         last_index = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLY_BATCH_ENTRIES)
@@ -83,7 +83,7 @@ class EntryPipeline:
                 break  # retried later; no subsequent entry is applied before it
             pending = self.pending.pop(index, None)
             if pending is not None:
-                pending.on_settled(index if pending.term == term else None)
+                pending.on_resolved(index if pending.term == term else None)
         if raft.applied_index >= first_index:
             self._record_apply_stats(raft.applied_index + 1 - first_index, time.perf_counter() - started_at)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
@@ -98,7 +98,7 @@ class EntryPipeline:
         data, _, term = self._context.journal.entry_at(index)
         is_restore = data[0] == KIND_RESTORE
         if is_restore:
-            self._restore_coordinator.before_apply()
+            self._restore_coordinator.stop_all_transfers()
         self._context.machine.apply(index, term, data[0], data[1:])
         self._raft.applied_index = index
         if is_restore:
@@ -106,7 +106,7 @@ class EntryPipeline:
             if self._raft.is_leader:
                 # Tell the followers now that this entry is committed: with the restored keys, this node may leave the
                 # cluster before the next round.
-                self._followers.send_round()
+                self._leader_replication.send_round()
         elif data[0] == KIND_MEMBERS:
             self._configuration.end_quorum_recovery()
         return term
@@ -118,6 +118,6 @@ class EntryPipeline:
         stats.apply_seconds.observe(duration_seconds)
 
     def _reject_overwritten(self) -> None:
-        """Reject proposals from earlier terms that are pending after this term's first entry: they were overwritten."""
+        """Reject pending proposals from earlier terms. This term's first entry is applied, so they were overwritten."""
         for index in [index for index, pending in self.pending.items() if pending.term < self._raft.term]:
-            self.pending.pop(index).on_settled(None)
+            self.pending.pop(index).on_resolved(None)

@@ -62,7 +62,7 @@ class EventSpec(NamedTuple):
 _LEADERLESS_SECONDS: Final = 10.0
 # Minimum interval per peer for a flapping connection.
 _FLAPPING_SECONDS: Final = 5.0
-# A machine may be down for days.
+# Minimum interval per unreachable peer. It is long because a machine may be down for days.
 _UNREACHABLE_SECONDS: Final = 60.0
 
 EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
@@ -142,6 +142,7 @@ class RaftEventLogger:
         getattr(_log, spec.level)(event.value, node=self._node, **fields)
 
     def _is_due(self, event: RaftEvent, peer: str, interval_seconds: float, fields: dict[str, Any]) -> bool:
+        """Return whether the rate limit allows an event. If so, add the count of suppressed ones to `fields`."""
         key, current_time = (event, peer), self._now()
         last_logged_at = self._last_logged_at.get(key)
         if last_logged_at is not None and current_time - last_logged_at < interval_seconds:

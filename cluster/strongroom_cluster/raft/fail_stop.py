@@ -12,7 +12,7 @@ class FailStop:
     def __enter__(self) -> None:
         """Enter the guarded block."""
 
-    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> bool:
+    def __exit__(self, _error_type: object, error: BaseException | None, _traceback: object) -> bool:
         """Pass an `Exception` to `fail` and suppress it. Let any other `BaseException` propagate."""
         if isinstance(error, Exception):
             self._fail(error)

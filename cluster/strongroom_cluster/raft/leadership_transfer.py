@@ -43,7 +43,7 @@ class LeadershipTransfer:
     def send_timeout_now_if_ready(self, current_time: float) -> None:
         """Send TimeoutNow once the target has the entire log.
 
-        Abort if it cannot take over or the transfer times out.
+        Abort the transfer if it times out, or if the target has a full disk or is no longer a peer.
         """
         successor = self.successor
         if successor is None:

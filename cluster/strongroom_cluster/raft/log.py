@@ -27,8 +27,8 @@ _log = structlog.get_logger("strongroom.raft")
 class RaftLog(NotifyingLog):
     """The Raft implementation of `OrderedLog`. `on_failure` is called once if this node must stop.
 
-    `free_bytes` returns the free disk space. Most members only delegate to a component; they form the entire interface
-    for the layers above.
+    `free_bytes` returns the free disk space. Most methods only delegate to a component, so that the layers above need
+    no other interface.
     """
 
     is_behind = False  # followers learn that an entry is committed after the leader has applied it
@@ -96,7 +96,7 @@ class RaftLog(NotifyingLog):
 
     @property
     def is_excluded(self) -> bool:
-        """Return whether a majority of the other voters report that this node is not a member. This can revert."""
+        """Return whether a majority of the other voters currently report that this node is not a member."""
         return self.core.configuration.is_excluded
 
     @property
@@ -159,13 +159,13 @@ class RaftLog(NotifyingLog):
             return future
         started_at = now()
 
-        def on_settled(index: int | None) -> None:
+        def on_resolved(index: int | None) -> None:
             if index is not None:
                 self.stats.commit_seconds.observe(now() - started_at)
             resolve_proposal(future, index)
 
         try:
-            index = self.core.propose(command, on_settled)
+            index = self.core.propose(command, on_resolved)
         except ProposalRejected as error:
             self.stats.rejected += 1
             future.set_exception(error)
@@ -322,7 +322,7 @@ class RaftLog(NotifyingLog):
                 self._next_check_at = current_time + RETRY_SECONDS
                 self._record_free_space()
                 if self.core.raft.is_leader:
-                    self.core.followers.record_last_contact()
+                    self.core.leader_replication.record_last_contact()
             self._pump()
             self._proposals.expire(current_time, is_disk_full=self._notifier.is_full or self.core.space.is_full)
             delay = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)

@@ -28,11 +28,11 @@ class DeferredAck:
     def __init__(self) -> None:
         self.pending: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
 
-    def defer(self, leader: str, term: int, verified: int, round_number: int) -> None:
+    def defer(self, leader: str, term: int, match_index: int, round_number: int) -> None:
         """Defer a response to the latest round, covering all entries received from this leader in this term."""
         if self.pending is not None and self.pending[:2] == (leader, term):
-            verified = max(verified, self.pending[2])
-        self.pending = (leader, term, verified, round_number)
+            match_index = max(match_index, self.pending[2])
+        self.pending = (leader, term, match_index, round_number)
 
     def drop(self) -> None:
         """Discard the deferred response, for example because it belongs to an earlier term."""
@@ -42,11 +42,11 @@ class DeferredAck:
 class MatchResult(NamedTuple):
     """The result of checking an `AppendEntries` against the log.
 
-    `verified` is the index up to which this log now matches the leader's. It is None if the consistency check failed;
+    `match_index` is the index up to which this log now matches the leader's, or None if the consistency check failed.
     `resend_index` is then the index to resend from. `entries` are the new entries that follow `previous_index`.
     """
 
-    verified: int | None
+    match_index: int | None
     resend_index: int = 0
     previous_index: int = 0
     previous_term: int = 0
@@ -64,14 +64,14 @@ def match_entries(
         # Entries up to the base are committed and therefore match. Only later entries can be new.
         last_index = previous + len(entries)
         if last_index <= base:
-            return MatchResult(verified=base)
+            return MatchResult(match_index=base)
         term = entries[base - previous - 1][2]
         entries = entries[base - previous :]
         previous = base
     if previous > journal.last_index:
-        return MatchResult(verified=None, resend_index=journal.last_index + 1)
+        return MatchResult(match_index=None, resend_index=journal.last_index + 1)
     if journal.term_at(previous) != term:
-        return MatchResult(verified=None, resend_index=_find_term_start(journal, previous))
+        return MatchResult(match_index=None, resend_index=_find_term_start(journal, previous))
     if truncates_conflicts_only:
         matching_count = 0
         while (
@@ -84,9 +84,9 @@ def match_entries(
                 entries[matching_count - 1][2],
                 entries[matching_count:],
             )
-    verified = entries[-1][1] if entries else previous
+    match_index = entries[-1][1] if entries else previous
     truncates = previous < journal.last_index and (bool(entries) or not truncates_conflicts_only)
-    return MatchResult(verified, 0, previous, term, entries, truncates)
+    return MatchResult(match_index, 0, previous, term, entries, truncates)
 
 
 def _find_term_start(journal: RaftJournal, index: int) -> int:

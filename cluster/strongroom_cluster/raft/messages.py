@@ -40,7 +40,7 @@ class _RaftMessage(formats.WireMessage, frozen=True, gc=False):
 
 
 class AppendEntries(_RaftMessage, frozen=True, tag=0):
-    """AppendEntries: entries that follow one that both logs should contain. The response echoes `round`."""
+    """AppendEntries: the entries after `previous_index`, or none for a heartbeat. The response echoes `round`."""
 
     term: Number
     commit: Number
@@ -134,7 +134,7 @@ class StagePart(_RaftMessage, frozen=True, tag=12):
 
 
 class StageAck(_RaftMessage, frozen=True, tag=13):
-    """The response to `StagePart`: the next expected offset, or that the state is durable, or cannot be stored."""
+    """The response to `StagePart`: the next expected offset, and whether staging has completed or failed."""
 
     term: Number
     stage: StageId

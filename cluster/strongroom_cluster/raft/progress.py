@@ -80,18 +80,18 @@ class FollowerProgress:
 
     next_index: int
     acked: int = 0
-    round: int = 0  # latest round that it responded to
+    round: int = 0  # latest round that the follower responded to
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
     disk_status: DiskStatus = DiskStatus.PLENTY  # its reported disk status
     snapshot: OutgoingSnapshot | None = None
-    _sent: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each in-flight message
-    _sent_bytes: int = 0
+    _in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each message
+    _in_flight_bytes: int = 0
 
     @property
     def may_send(self) -> bool:
         """Return whether entries may be sent now."""
-        return self._sent_bytes < WINDOW_BYTES and len(self._sent) < WINDOW_MESSAGES and not self.is_full
+        return self._in_flight_bytes < WINDOW_BYTES and len(self._in_flight) < WINDOW_MESSAGES and not self.is_full
 
     @property
     def is_full(self) -> bool:
@@ -100,8 +100,8 @@ class FollowerProgress:
 
     def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""
-        self._sent.append((last_index, size))
-        self._sent_bytes += size
+        self._in_flight.append((last_index, size))
+        self._in_flight_bytes += size
         self.next_index = last_index + 1
 
     def on_accepted(self, next_index: int, acked_round: int) -> None:
@@ -109,8 +109,8 @@ class FollowerProgress:
         self.accepted_round = max(self.accepted_round, acked_round)
         self.acked = max(self.acked, next_index - 1)
         self.next_index = max(self.next_index, next_index)
-        while self._sent and self._sent[0][0] <= self.acked:
-            self._sent_bytes -= self._sent.popleft()[1]
+        while self._in_flight and self._in_flight[0][0] <= self.acked:
+            self._in_flight_bytes -= self._in_flight.popleft()[1]
 
     def on_rejected(self, next_index: int, rejected_round: int, current_round: int) -> bool:
         """Handle a failed consistency check. Return True if it is not stale and replication restarts.
@@ -132,8 +132,8 @@ class FollowerProgress:
     def restart(self, next_index: int) -> None:
         """Treat all in-flight messages as lost and resume from `next_index`."""
         self.next_index = next_index
-        self._sent.clear()
-        self._sent_bytes = 0
+        self._in_flight.clear()
+        self._in_flight_bytes = 0
 
     def end_snapshot(self) -> None:
         """Release the outgoing snapshot, if any."""

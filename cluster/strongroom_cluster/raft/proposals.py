@@ -36,7 +36,7 @@ class InFlightProposals:
     def add(self, index: int, future: asyncio.Future[int]) -> None:
         """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first.
 
-        This node's own stalls do not count, because a leader steps down when a proposal times out.
+        This node's own stalls do not count toward the timeout, because a leader steps down when a proposal times out.
         """
         deadline = now() - self._core.stalls.own_stall_seconds + self._context.timings.commit_seconds_max
         self._proposals.append(_Proposal(deadline, index, future))

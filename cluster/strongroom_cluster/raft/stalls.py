@@ -25,7 +25,7 @@ class StallTolerance:
     def term(self) -> int:
         """Return the term for this node's notices, or 0 if it knows no leader.
 
-        A former leader must send none: its followers would wait for it, and deny every pre-vote meanwhile.
+        A former leader must send no notices: its followers would wait for it, and deny every pre-vote meanwhile.
         """
         return 0 if self._raft.leader is None else self._raft.term
 
@@ -58,4 +58,4 @@ class StallTolerance:
             if self._raft.is_leader:
                 self._raft.extend_quorum_timeout(stall_seconds)
             else:
-                self._elections.extend_timeout(stall_seconds)
+                self._elections.extend_election_timeout(stall_seconds)

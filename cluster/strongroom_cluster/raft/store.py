@@ -73,7 +73,7 @@ _REMOVAL_GRACE_SECONDS: Final = 5.0
 # The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
 # its certificate. A node whose certificate its peers no longer trust would never learn about the new CA. A primary
 # must also know its secondaries, which it queries before it serves.
-_BOOTSTRAP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
+_STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class RaftSettings:
 
 
 class StateSources(NamedTuple):
-    """The state machine, the two sources that can replace its store, and the entries that it has applied."""
+    """The state machine, the snapshots and staged states that can replace its store, and its applied entries."""
 
     machine: RaftStateMachine
     snapshots: FileSnapshots
@@ -126,7 +126,7 @@ class RaftStore:
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._sources = sources
-        self._saved_records: list[bytes | None] = []  # the `_BOOTSTRAP_KEYS` records at the last `save_commit_index`
+        self._saved_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
@@ -248,7 +248,7 @@ class RaftStore:
             self._members = self.log.members
             # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_REMOVAL_GRACE_SECONDS, self.peer_connections.disconnect_non_members)
-        records = [self.backend.get(key) for key in _BOOTSTRAP_KEYS]
+        records = [self.backend.get(key) for key in _STARTUP_KEYS]
         if records != self._saved_records:
             try:
                 save_commit_index(self._files.store_directory.path, index)
@@ -306,7 +306,7 @@ def _open_store(
         watermark = FileWatermark(path / WATERMARK_FILE)
         undo.callback(watermark.close)
         if journal.last_index < machine.applied_index and watermark.load()[0] > EMPTY_LOG_END:
-            journal.reset_if_behind(backend, machine.applied_index)
+            journal.reset_to_applied_index(backend, machine.applied_index)
         _replay_committed(raft_machine, journal, load_commit_index(path))
         raft_journal = RaftJournal(
             journal,

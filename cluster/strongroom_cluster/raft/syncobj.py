@@ -153,8 +153,8 @@ class _NodeID(str, Node):  # type: ignore[misc]  # the library has no types
 def _alias_attribute(name: str) -> property:
     """Create a property that maps a private pysyncobj name to one of our attributes.
 
-    Our name is the plain attribute because requests read it, and in Python 3.11 a property written in Python costs a
-    thousand instructions.
+    pysyncobj's name is the property and ours is the plain attribute, because requests read ours. In Python 3.11, a
+    property written in Python costs a thousand instructions.
     """
     return property(attrgetter(name), lambda library, value: setattr(library, name, value))
 
@@ -297,8 +297,8 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def handle_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         """Handle a RequestVote, deciding by term and log. Raises JournalFull."""
-        log = {"last_log_index": last_index, "last_log_term": last_term}
-        super()._SyncObj__onMessageReceived(self._node(peer), {"type": "request_vote", "term": term, **log})
+        last_entry = {"last_log_index": last_index, "last_log_term": last_term}
+        super()._SyncObj__onMessageReceived(self._node(peer), {"type": "request_vote", "term": term, **last_entry})
 
     def handle_vote(self, peer: str, term: int) -> None:
         """Count a vote for this node."""
@@ -332,7 +332,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._SyncObj__setState(FOLLOWER)
         self.leader = None
 
-    def resign(self) -> None:
+    def step_down(self) -> None:
         """Become a follower in the same term, preserving the vote cast in it."""
         self._SyncObj__setState(FOLLOWER)
         self.leader = None

@@ -23,7 +23,7 @@ from strongroom_cluster.raft.messages import (
 )
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.timeouts import RaftTimings
-from strongroom_cluster.tls.certificates import TLS_SHUTDOWN_SECONDS, CertificateInvalid, identify_peer, is_trusted
+from strongroom_cluster.tls.certificates import RETIRED_CA_GRACE_SECONDS, CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
@@ -40,10 +40,12 @@ _UNSENT_BYTES_MAX: Final = 64 << 20
 
 # Redial delay after being rejected as a non-member. If the node is added, a member dials it.
 NOT_MEMBER_REDIAL_SECONDS: Final = 5.0
-# An authenticated node greets immediately. It needs one connection, but several overlap while it reconnects.
+# Timeout for the peer's greeting, which an authenticated node sends immediately.
 GREETING_TIMEOUT_SECONDS: Final = 2.0
+# A peer needs one connection, but several overlap while it reconnects.
 LINKS_PER_PEER_MAX: Final = 4
-# Longer than a node restart, so that only a closed port or a wrong address is reported.
+# Delay before a peer is reported as unreachable. It is longer than a node restart, so that only a closed port or a
+# wrong address is reported.
 UNREACHABLE_AFTER_SECONDS: Final = 5.0
 # Timeout for sending the final message on a connection.
 _FINAL_MESSAGE_TIMEOUT_SECONDS: Final = 1.0
@@ -109,9 +111,9 @@ class MTLSTransport:
         """
         self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in self._open_links:
-            if not link.is_stale and not link.is_trusted(credentials.trusted_cas):
-                link.is_stale = True
-                asyncio.get_running_loop().call_later(TLS_SHUTDOWN_SECONDS, link.abort)
+            if not link.has_retired_ca and not link.is_trusted(credentials.trusted_cas):
+                link.has_retired_ca = True
+                asyncio.get_running_loop().call_later(RETIRED_CA_GRACE_SECONDS, link.abort)
 
     def create_link(self) -> asyncio.Protocol:
         """Create the server side of a connection for which the cluster listener has completed the TLS handshake."""
@@ -191,7 +193,7 @@ class MTLSTransport:
 
     def _is_connected(self, peer: str) -> bool:
         link = self._links.get(peer)
-        return link is not None and not (link.is_stale and link.is_dialed)
+        return link is not None and not (link.has_retired_ca and link.is_dialed)
 
     async def _dial(self, peer: str) -> None:
         host, _, port = self._addresses[peer].rpartition(":")
@@ -275,8 +277,8 @@ class _Link(asyncio.Protocol):
 
     def __init__(self, owner: MTLSTransport, *, is_dialed: bool) -> None:
         self._owner = owner
-        self.is_dialed = is_dialed
-        self.is_stale = False  # whether the peer's CA is no longer trusted
+        self.is_dialed = is_dialed  # whether this node opened the connection
+        self.has_retired_ca = False  # whether the peer's CA is no longer trusted
         self.peer = ""
         self.peer_format = OLDEST_FORMAT  # the latest format that the peer reads
         self.traffic = PeerTraffic()

@@ -13,7 +13,7 @@ from strongroom_storage.entry import RESERVED
 from strongroom_storage.log import Operation
 
 SITE_STATE_KEY: Final = b"core/config/site"
-"""The site's role and links. Below `core/config/`, a change raises a generation that every version knows."""
+"""The key of the site's role and links. It is below `core/config/`, whose generation counter every version knows."""
 
 SITE_PREFIX: Final = b"core/site/"
 

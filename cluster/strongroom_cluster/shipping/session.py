@@ -1,4 +1,4 @@
-"""Link sessions: symmetric keys that spare a link's frequent messages the public-key operations (ADR 0068).
+"""Link sessions: symmetric keys, so that a link's frequent messages need no public-key operations (ADR 0068).
 
 The key agreement is signed ephemeral Diffie-Hellman, as in TLS 1.3: a signed request and its signed response each carry
 a new X25519 key share. HKDF-SHA256 derives one AES-256-GCM key per direction from the shared secret, with both sites'
@@ -21,10 +21,10 @@ from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.errors import FrameInvalid
 
 SESSION_TTL_SECONDS: Final = 600.0
-"""Limits the use of a stolen session key. One key agreement per 3,000 pulls costs nothing measurable."""
+"""A session's lifetime, which limits the use of a stolen key. One key agreement per 3,000 pulls is negligible."""
 
 SESSIONS_PER_LINK_MAX: Final = 8
-"""The other site's active node uses one session, and each of its nodes starts one after an unseal."""
+"""The most cached sessions per link: one for the other site's active node, and one per node after an unseal."""
 
 
 class LinkSession:
@@ -107,7 +107,7 @@ class SessionCache:
         self._sessions: dict[tuple[bytes, bytes], deque[LinkSession]] = {}
 
     def add(self, session: LinkSession) -> None:
-        """Add a session, and evict its link's oldest beyond the limit."""
+        """Add a session, and evict the link's oldest session if the limit is exceeded."""
         self._sessions.setdefault(session.link_keys, deque(maxlen=SESSIONS_PER_LINK_MAX)).appendleft(session)
 
     def find(self, own_keys: bytes, peer_keys: bytes, message: bytes, now: float) -> LinkSession:

@@ -38,7 +38,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
         )
 
     def matches(self, entry: CommittedEntry) -> bool:
-        """Return whether a log's entry from `write_index` to `index` agrees with the position's own log."""
+        """Return whether an entry is consistent with this position. Its index must be from `write_index` to `index`."""
         if entry.log_index == self.index and entry.term != self.term:
             return False
         if entry.command is None or not self.write_index:
@@ -64,7 +64,7 @@ class Timeline(msgspec.Struct, frozen=True, array_like=True):
         return self.start.site
 
     def supersedes(self, remote: "Timeline") -> bool:
-        """Return whether this timeline wins. Of two with the same number, the lower cluster ID does."""
+        """Return whether this timeline supersedes `remote`. The higher number wins, then the lower cluster ID."""
         return self.number > remote.number or (self.number == remote.number and self.site < remote.site)
 
 
@@ -83,7 +83,7 @@ def is_switchover(local: Sequence[Timeline], remote: Sequence[Timeline]) -> bool
 def find_surviving_position(
     site: str, local: Sequence[Timeline], winning_history: Sequence[Timeline]
 ) -> Position | None:
-    """Return the entry in the log of `site` after which its writes are not in the winning history, if it is known."""
+    """Return the last position in the log of `site` that the winning history includes, or None if it is unknown."""
     forks = [timeline.fork for timeline in winning_history if timeline not in local and timeline.fork.site == site]
     abandoned_timelines = [
         timeline
@@ -95,7 +95,10 @@ def find_surviving_position(
 
 
 def has_write(timelines: Sequence[Timeline], applied: Position, site: str, index: int) -> bool:
-    """Return whether a state with this history, which has applied the latest timeline up to `applied`, has a write."""
+    """Return whether a state contains the write at `index` in the log of `site`.
+
+    `timelines` is the history of that state, and `applied` is its position in the latest timeline.
+    """
     end_positions = [*(timeline.fork for timeline in timelines[1:]), applied]
     return any(
         timeline.site == end.site == site

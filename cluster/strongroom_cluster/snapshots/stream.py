@@ -181,7 +181,7 @@ class SnapshotParser:
 class SnapshotStreamReader:
     """A `SnapshotReader` that produces the stream on demand and buffers only what may have to be resent.
 
-    `read` can rewind by up to `window_bytes` from the buffer. Rewinding further restarts the stream.
+    The buffer lets `read` rewind by up to `window_bytes`. Rewinding further restarts the stream.
     """
 
     def __init__(self, read_view: ReadView, index: int, term: int, window_bytes: int) -> None:

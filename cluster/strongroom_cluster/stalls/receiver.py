@@ -61,7 +61,7 @@ class _NoticeLink(asyncio.Protocol):
     def __init__(self, owner: NoticeReceiver) -> None:
         self._owner = owner
         self._peer = ""
-        self._partial = b""
+        self._partial_notice = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Identify the peer from its verified certificate."""
@@ -76,9 +76,9 @@ class _NoticeLink(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Pass on the last complete notice, which supersedes earlier ones."""
-        data = self._partial + data
+        data = self._partial_notice + data
         end = len(data) - len(data) % NOTICE.size
-        self._partial = data[end:]
+        self._partial_notice = data[end:]
         if end and self._peer:
             self._owner.on_notice(self._peer, NOTICE.unpack_from(data, end - NOTICE.size)[0])
 

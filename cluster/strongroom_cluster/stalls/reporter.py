@@ -32,7 +32,7 @@ RECONNECT_SECONDS: Final = 0.5
 OLDER_PEER_RECONNECT_SECONDS: Final = 5.0
 _UNACKNOWLEDGED_MILLISECONDS_MAX: Final = 5000
 
-# Every release accepts this protocol. An older node would log a rejection if it knew none of those offered.
+# An ALPN protocol that every release accepts. An older node logs a rejection if it knows no offered protocol.
 _FALLBACK_PROTOCOL: Final = "strongroom-forward/1"
 
 
@@ -104,7 +104,7 @@ def main(pulse_descriptor: int, stat_descriptor: int) -> None:
     for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(signal_number, signal.SIG_IGN)  # signals often reach all processes of a service at once
     process_memory.disable_core_dumps()
-    with suppress(process_memory.MemoryLockFailed):  # it succeeds wherever it does for the node
+    with suppress(process_memory.MemoryLockFailed):  # locking fails only where it also fails for the node
         process_memory.lock_memory()
     settings = json.loads(sys.stdin.buffer.readline())
     key = SecretBytes(settings["key"].encode())

@@ -8,10 +8,10 @@ STEP_SECONDS: Final = 0.5
 
 
 class SteppedTimer:
-    """Calls `on_timeout` after `seconds`, of which a stall of the event loop counts as at most one step.
+    """Calls `on_timeout` after `timeout_seconds`. A stall of the event loop counts as at most `step_seconds`.
 
-    A plain timer would fire after a stall before the response is read. Closing the leader's database session for that
-    could cause a failover, and failing the readiness probe could remove a healthy node from its load balancer.
+    After a stall, a plain timer would fire before the pending response is read. That false timeout could close the
+    leader's database session and cause a failover, or fail the readiness probe of a healthy node.
     """
 
     def __init__(

@@ -18,18 +18,18 @@ class RejectionLog:
         self.count = 0
         self._event = event
         self._window_started_at = float("-inf")
-        self._logged = 0
+        self._window_count = 0
 
     def count_rejection(self, now: float) -> bool:
         """Count a rejection and return whether to log it. `now` is in monotonic seconds."""
         self.count += 1
         if now - self._window_started_at >= WINDOW_SECONDS:
             self._window_started_at = now
-            self._logged = 0
-        self._logged += 1
-        return self._logged <= LOGGED_PER_WINDOW_MAX
+            self._window_count = 0
+        self._window_count += 1
+        return self._window_count <= LOGGED_PER_WINDOW_MAX
 
     def report_rejection(self, reason: str, remote_address: str) -> None:
-        """Count a rejection and log it unless the rate limit is exceeded."""
+        """Count a rejection and log it unless the rate limit is exceeded. `remote_address` may also be a node ID."""
         if self.count_rejection(asyncio.get_running_loop().time()):
             _log.warning(self._event, reason=reason, peer=remote_address, rejected=self.count)

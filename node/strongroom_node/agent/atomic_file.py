@@ -17,7 +17,7 @@ from strongroom_client.common.files import sync_directory
 
 DIRECTORY_MODE: Final = 0o755
 _NAME_BYTES_MAX: Final = 200
-"""Leaves room for the temporary file's suffix within the 255 bytes of a file name."""
+"""The most bytes of a file's name that its temporary file's name repeats. The rest of the 255 are for the suffix."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +144,7 @@ def _require_regular_file(path: Path, status: os.stat_result) -> os.stat_result:
 
 
 def _get_permissions(status: os.stat_result) -> int:
-    """Drop the setuid and setgid bits, which must not pass to a file with other contents or another owner."""
+    """Return the permission bits without setuid and setgid, which new contents or a new owner must not inherit."""
     return status.st_mode & 0o777
 
 
@@ -185,7 +185,7 @@ def build_hidden_path(path: Path, suffix: str) -> Path:
 
 
 def _build_temporary_prefix(path: Path) -> str:
-    """Start the name with a dot, so that a pattern such as `conf.d/*` does not match a partial file."""
+    """Build the name prefix of a temporary file. It starts with a dot, so that `conf.d/*` matches no partial file."""
     return f".{os.fsdecode(os.fsencode(path.name)[:_NAME_BYTES_MAX])}."
 
 

@@ -28,7 +28,7 @@ class AutoAuth:
     """The agent's token. `renewer` is the token source for sessions."""
 
     def __init__(self, runtime: Runtime, config: AutoAuthConfig, session: Session) -> None:
-        """`session` sends the logins and renewals. Raises SettingsInvalid."""
+        """Create the token renewer, which logs in and renews through `session`. Raises SettingsInvalid."""
         self._runtime = runtime
         self._config = config
         self.session = session
@@ -37,13 +37,13 @@ class AutoAuth:
             session,
             build_login_method(method),
             backoff=LOGIN_BACKOFF._replace(initial_seconds=method.min_backoff, max_seconds=method.max_backoff),
-            wrap_ttl=format_ttl(method.wrap_ttl),
+            wrap_ttl=format_wrap_ttl(method.wrap_ttl),
             exit_on_error=method.exit_on_err,
             on_error=self._handle_error,
         )
         self.resume: Callable[[Session], Awaitable[ResponseEnvelope | None]] | None = None
         """Returns a login of an earlier process that is still valid, to use instead of the first login."""
-        self._logged_in = asyncio.Event()
+        self._next_login = asyncio.Event()
         self._login_failed = asyncio.Event()
         self.has_logged_in = asyncio.Event()
         """Set by the first login, and never cleared."""
@@ -53,7 +53,7 @@ class AutoAuth:
     async def wait_for_token(self) -> str:
         """Return the current token, waiting for as long as logins fail."""
         while not self.renewer.token:
-            await self._logged_in.wait()
+            await self._next_login.wait()
         return self.renewer.token
 
     async def run(self) -> None:
@@ -76,8 +76,8 @@ class AutoAuth:
         _log.info("logged in", method=self._config.method.type, ttl_seconds=self.renewer.lifetime.ttl_seconds)
         self._login_failed.clear()
         self.has_logged_in.set()
-        self._logged_in.set()
-        self._logged_in = asyncio.Event()
+        self._next_login.set()
+        self._next_login = asyncio.Event()
 
     def _handle_error(self, action: str, error: ClientError) -> None:
         is_expired = self._runtime.clock.monotonic() >= self.renewer.lifetime.expires_at
@@ -115,6 +115,6 @@ def _stat_files(files: list[str]) -> dict[str, _FileVersion]:
     return versions
 
 
-def format_ttl(seconds: float) -> str:
+def format_wrap_ttl(seconds: float) -> str:
     """Format a wrapping TTL for `X-Vault-Wrap-TTL`, or return "" for 0."""
     return f"{max(round(seconds), 1)}s" if seconds else ""

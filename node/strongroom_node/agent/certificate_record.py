@@ -19,7 +19,7 @@ from strongroom_node.agent.template import PEMBundle, Result
 from strongroom_node.agent.template.certificates import find_private_key
 
 
-class NotReusable(Exception):
+class CertificateNotReusable(Exception):
     """No certificate of an earlier run can be used. The message gives the reason, or is empty if there was no run."""
 
 
@@ -36,7 +36,7 @@ def build_record_path(destination: str) -> Path:
 
 
 def encode_record(destination: str, result: Result) -> bytes:
-    """Return the record of the certificates that an evaluation used, or nothing if none could be reused."""
+    """Return the record of the certificates that an evaluation used, or empty bytes if none is reusable."""
     outputs = (result.output, *(write.contents for write in result.writes))
     certificates = tuple(
         replace(bundle, private_key="")
@@ -51,13 +51,16 @@ def encode_record(destination: str, result: Result) -> bytes:
 
 
 def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEMBundle:
-    """Return the latest certificate for a request, with its key if a file holds it. This blocks. Raises NotReusable."""
+    """Return the latest certificate for a request, with its key if a file holds it.
+
+    This does blocking I/O. Raises CertificateNotReusable.
+    """
     records: list[_Record] = []
     reason = ""
     for destination in filter(os.path.lexists, destinations):
         try:
             records.append(_read_record(destination))
-        except NotReusable as error:  # this destination may belong to another request
+        except CertificateNotReusable as error:  # this destination may belong to another request
             reason = str(error)
     bundles = [
         bundle for record in records for bundle in record.certificates if bundle.request_digest == request_digest
@@ -65,7 +68,7 @@ def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEM
     if not bundles:
         if records and not reason:
             reason = "the path, the arguments or the server changed, or the key is not stored as PEM"
-        raise NotReusable(reason)
+        raise CertificateNotReusable(reason)
     bundle = max(bundles, key=lambda bundle: bundle.not_after)
     for path in (unquote(path, errors="surrogateescape") for record in records for path in record.files):
         with suppress(OSError):
@@ -80,10 +83,10 @@ def _read_record(destination: str) -> _Record:
         contents, status = read_regular_file(path)
         record = msgspec.json.decode(contents, type=_Record)
     except OSError as error:
-        raise NotReusable(f"cannot read the certificate record: {describe_error(error)}") from None
+        raise CertificateNotReusable(f"cannot read the certificate record: {describe_error(error)}") from None
     except msgspec.DecodeError:
-        raise NotReusable(f"{path} is corrupt") from None
+        raise CertificateNotReusable(f"{path} is corrupt") from None
     # A forged record could make the agent copy any private key that it can read, or install another CA.
     if status.st_uid != os.geteuid():
-        raise NotReusable(f"{path} is owned by another user")
+        raise CertificateNotReusable(f"{path} is owned by another user")
     return record

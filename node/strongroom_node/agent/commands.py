@@ -52,7 +52,7 @@ class CommandRunner:
             self.idle.set()
 
     async def _run_command(self, command: CommandConfig) -> str:
-        """Return the reason for a failure, or "". The command has its own process group, which a timeout kills."""
+        """Run a command, and return the reason for its failure or "". A timeout kills its whole process group."""
         try:
             process = await asyncio.create_subprocess_exec(
                 *command.command,
@@ -64,7 +64,7 @@ class CommandRunner:
             return describe_error(error)
         try:
             async with asyncio.timeout(command.timeout or None):
-                code = await process.wait()
+                exit_code = await process.wait()
         except TimeoutError:
             return f"timed out after {command.timeout:g}s"
         finally:
@@ -72,9 +72,9 @@ class CommandRunner:
                 with suppress(ProcessLookupError, PermissionError):
                     os.killpg(process.pid, signal.SIGKILL)
                 await process.wait()
-        if code < 0:
-            return f"killed by signal {-code}"
-        return f"exit status {code}" if code else ""
+        if exit_code < 0:
+            return f"killed by signal {-exit_code}"
+        return f"exit status {exit_code}" if exit_code else ""
 
 
 def build_command_environment(config: CommandEnvironment, environ: Mapping[str, str]) -> dict[str, str]:

@@ -24,7 +24,7 @@ from strongroom_node.agent.template import Dependency, DependencyValue, PEMBundl
 from strongroom_node.agent.template.local import LocalError
 
 LEASE_INTERVAL_SECONDS_MIN: Final = 1.0
-"""Prevents a busy loop that creates credentials, if each new lease is revoked at once."""
+"""The minimum time between two fetches of a leased secret. Prevents a busy loop if each lease is revoked at once."""
 
 _log: Final = structlog.get_logger("agent.secret")
 
@@ -82,7 +82,7 @@ class DependencyStore:
             self._has_new_entries.set()
 
     def refresh(self, dependency: Dependency) -> None:
-        """Fetch a dependency that has no lease again."""
+        """Refetch a dependency now, unless its value has a lease."""
         if dependency in self._entries:
             self._entries[dependency].outdated.set()
 
@@ -130,7 +130,7 @@ class DependencyStore:
                 self._publish(entry, fetch_result)
                 is_leased = fetch_result.refresh.kind == "lease"
                 if (is_leased or fetch_result.expires_with_token) and token != self._auth.renewer.token:
-                    continue  # it expires with the previous token
+                    continue  # the value expires with the previous token, so fetch it with the new one
                 await (self._renew_lease_until_replaced if is_leased else self._wait_until_due)(entry, fetch_result)
         finally:
             entry.stop_watching()
@@ -159,8 +159,8 @@ class DependencyStore:
 
     async def _wait_until_due(self, entry: _Entry, fetch_result: FetchResult) -> None:
         if fetch_result.renew_at is not None:  # wall time, which may jump, so it is checked at intervals
-            while (seconds := fetch_result.renew_at - self._clock.time()) > 0:
-                if await wait_for_event(self._clock, entry.outdated, min(seconds, SLEEP_SECONDS_MAX)):
+            while (remaining_seconds := fetch_result.renew_at - self._clock.time()) > 0:
+                if await wait_for_event(self._clock, entry.outdated, min(remaining_seconds, SLEEP_SECONDS_MAX)):
                     break
             return
         while not await wait_for_event(self._clock, entry.outdated, fetch_result.refresh.delay):
@@ -182,8 +182,8 @@ class DependencyStore:
         reason = await renewer.run()
         entry.expires_at = renewer.lifetime.expires_at
         _log.info("replacing a leased secret", secret=str(entry.dependency), reason=reason.value)
-        if (seconds := earliest_refetch_at - self._clock.monotonic()) > 0:
-            await self._clock.sleep(seconds)
+        if (remaining_seconds := earliest_refetch_at - self._clock.monotonic()) > 0:
+            await self._clock.sleep(remaining_seconds)
 
     def _record_failure(self, entry: _Entry, error: Exception) -> float:
         """Log a failure unless it repeats the previous one, and return the delay before the next attempt."""

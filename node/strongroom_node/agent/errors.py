@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 _REDACTED_CHARACTERS_MIN: Final = 4
-"""Redacting shorter values, such as `1h`, would garble a message and protect nothing."""
+"""The length of the shortest redacted value. Redacting one such as `1h` would garble a message and protect nothing."""
 
 
 class AgentFailed(Exception):

@@ -48,7 +48,7 @@ class FetchResult:
     renew_at: float | None = None
     """For a certificate, the Unix time at which to replace it. It takes precedence over `refresh`."""
     expires_with_token: bool = False
-    """Whether a write's result is a child token or in the cubbyhole. Leases have their own renewer."""
+    """Whether a write created a child token or a cubbyhole entry. False for a lease, which has its own renewer."""
 
     def has_same_value(self, other: "FetchResult") -> bool:
         """Compare the values, ignoring the request ID that differs in every response."""
@@ -62,7 +62,7 @@ class Fetcher:
 
     def __init__(self, runtime: Runtime, session: Session) -> None:
         self._runtime = runtime
-        # Otherwise each retry would create another control group request for the approvers.
+        # Wait for a control group's approval: otherwise each retry would create another request for the approvers.
         self._session = session.with_approval(on_pending=_log_pending_request)
 
     async def find_api_path(self, dependency: Dependency) -> str:
@@ -123,14 +123,14 @@ class Fetcher:
         """Return the certificate that an earlier run obtained for the same request, unless it is due for renewal."""
         if not isinstance(dependency, PKICertificate):
             return None
-        from strongroom_node.agent.certificate_record import NotReusable, restore_certificate  # noqa: PLC0415
+        from strongroom_node.agent.certificate_record import CertificateNotReusable, restore_certificate  # noqa: PLC0415
 
         clock = self._runtime.clock
         try:
             bundle = await asyncio.to_thread(
                 restore_certificate, dependency.destinations, self._hash_request(dependency)
             )
-        except NotReusable as error:
+        except CertificateNotReusable as error:
             reason = str(error)
         else:
             renew_at = compute_certificate_renewal(bundle.not_before, bundle.not_after, clock.random())
@@ -156,7 +156,7 @@ class Fetcher:
         clock = self._runtime.clock
         if bundle.not_after <= clock.time():  # only a CA, or this host's clock is wrong: do not issue in a loop
             return FetchResult(bundle, self._plan_poll())
-        # From now and not from `not_before`, which is backdated and would make a short certificate due at once.
+        # Count from now: `not_before` is backdated, and would make a short-lived certificate due for renewal at once.
         renew_at = compute_certificate_renewal(clock.time(), bundle.not_after, clock.random())
         return FetchResult(bundle, _NEVER_REFRESH, renew_at=renew_at)
 

@@ -41,8 +41,8 @@ def _build_azure(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
 
 def _build_gcp(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
     options = {name: config[name] for name in ("type", "service_account", "credentials")}
-    seconds = config["jwt_exp"] * 60 or JWT_TTL_SECONDS_DEFAULT
-    return auth.gcp(config["role"], mount=mount, jwt_ttl_seconds=seconds, **options)
+    ttl_seconds = config["jwt_exp"] * 60 or JWT_TTL_SECONDS_DEFAULT
+    return auth.gcp(config["role"], mount=mount, jwt_ttl_seconds=ttl_seconds, **options)
 
 
 def _build_jwt(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
@@ -86,7 +86,7 @@ def build_login_method(method: MethodConfig) -> auth.LoginMethod:
 
 
 def _split_mount_path(path: str) -> tuple[str, str]:
-    """Split a path such as `team/auth/approle` into a namespace and a mount. A mount alone may omit `auth/`."""
+    """Split a path such as `team/auth/approle` into namespace and mount. Without a namespace, `auth/` is optional."""
     namespace, separator, mount = f"/{path}".partition("/auth/")
     return (namespace.strip("/"), mount) if separator else ("", path)
 

@@ -9,7 +9,7 @@ from strongroom_client.settings import Settings, settings_from_environment
 from strongroom_node.agent.config.schema import AgentConfig, Program
 
 _IGNORED_VARIABLES: Final = frozenset({"BAO_AGENT_ADDR", "VAULT_AGENT_ADDR", "BAO_WRAP_TTL", "VAULT_WRAP_TTL"})
-"""These are for the agent's clients, which often share its environment. The agent would send requests to itself."""
+"""Variables for the agent's clients, which often share its environment. With them, the agent would call itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

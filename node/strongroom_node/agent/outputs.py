@@ -20,6 +20,7 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
     """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
 
     The destination comes last, so that a program that watches it finds the other files in place.
+    `is_first` means that this process has not written the template yet, so leftover temporary files are removed.
     `is_repeat` means that this result has been written before, and is written again only to restore modified files.
     """
     files = [
@@ -95,6 +96,6 @@ def _prepare_write(write: FileWrite, *, is_repeat: bool) -> tuple[Path, bytes, F
     if write.append and path.is_file():
         existing, _ = read_regular_file(path)
         # Neither a retry nor a repeat may append again. Before a repeat, others may have appended their own text.
-        is_appended = contents in existing if is_repeat else existing.endswith(contents)
-        contents = existing if is_appended else existing + contents
+        is_already_appended = contents in existing if is_repeat else existing.endswith(contents)
+        contents = existing if is_already_appended else existing + contents
     return path, contents, FileOptions(mode=write.mode, new_file_mode=write.mode, user=write.user, group=write.group)

@@ -17,7 +17,7 @@ from strongroom_node.agent.outputs import write_outputs
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.schedule import DEFAULT_WAIT, Burst, extend_burst
 from strongroom_node.agent.template import Dependency, Inputs, PluginOutput, Result, TemplateError
-from strongroom_node.agent.template_source import LoadedTemplate, locate_error
+from strongroom_node.agent.template_source import LoadedTemplate, describe_template_error
 
 DISCOVERY_ROUNDS_MAX: Final = 16
 """Consecutive evaluations that may discover new dependencies. A path that contains the time would never converge."""
@@ -72,7 +72,7 @@ class Renderer:
         store.subscribe(self._handle_change, self._wake.set)
 
     def set_templates(self, templates: Iterable[LoadedTemplate]) -> None:
-        """Replace the templates. One that keeps its destination keeps its leases while it still uses them."""
+        """Replace the templates. A template with an unchanged destination keeps the leases that it still uses."""
         previous = {job.name: job for job in self._jobs}
         self._jobs = []
         for loaded_template in templates:
@@ -120,7 +120,7 @@ class Renderer:
                 job.delivered.used if job.delivered else ()
             )
             job.discovery_rounds = 0
-            self._fail(job, locate_error(job.loaded_template.config, error))
+            self._record_failure(job, describe_template_error(job.loaded_template.config, error))
             return
         for request in result.lost_keys:
             _log.info(
@@ -132,7 +132,7 @@ class Renderer:
         if result.missing:
             job.discovery_rounds += not job.dependencies.issuperset(result.missing)
             if job.discovery_rounds > DISCOVERY_ROUNDS_MAX:
-                self._fail(
+                self._record_failure(
                     job, f"the template still has unresolved dependencies after {DISCOVERY_ROUNDS_MAX} evaluations"
                 )
             else:
@@ -140,7 +140,7 @@ class Renderer:
             return
         job.dependencies, job.discovery_rounds = frozenset(result.used), 0
         if job.loaded_template.config.variable and b"\0" in result.output:
-            self._fail(job, "an environment variable cannot contain a NUL character")
+            self._record_failure(job, "an environment variable cannot contain a NUL character")
             return
         job.result = result
         job.burst = extend_burst(job.burst, self._runtime.clock.monotonic())
@@ -198,7 +198,7 @@ class Renderer:
             return False
         job.burst = None
         try:
-            # A thread, because a slow disk must not delay the renewal of the token and the leases.
+            # Write in a thread, because a slow disk must not delay the renewal of the token and the leases.
             is_changed = await asyncio.to_thread(
                 write_outputs, config, result, is_first=previous is None, is_repeat=previous is result
             )
@@ -208,7 +208,7 @@ class Renderer:
                 job.write_failures, runtime.clock.random()
             )
             is_final = job.write_failures > runtime.config.vault.retries_max
-            self._fail(job, f"cannot write the output: {describe_error(error)}", is_final=is_final)
+            self._record_failure(job, f"cannot write the output: {describe_error(error)}", is_final=is_final)
             return False
         if job.error:
             _log.info("template recovered", template=job.name)
@@ -218,7 +218,7 @@ class Renderer:
         job.write_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
 
-    def _fail(self, job: _Job, reason: str, *, is_final: bool = True) -> None:
+    def _record_failure(self, job: _Job, reason: str, *, is_final: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")
         if (
             is_final

@@ -71,13 +71,13 @@ def _handle_signals(agent: Agent, log: ServerLog) -> None:
             log.configure_level(plan.log.level)
         notify(READY)
 
-    def forward(number: int) -> None:
+    def forward(signal_number: int) -> None:
         if agent.supervisor is not None:
-            agent.supervisor.forward_signal(number)
+            agent.supervisor.forward_signal(signal_number)
 
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, agent.stop)
+    for signal_number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(signal_number, agent.stop)
     loop.add_signal_handler(signal.SIGHUP, reload)
-    for number in FORWARDED_SIGNALS:
-        loop.add_signal_handler(number, forward, number)
+    for signal_number in FORWARDED_SIGNALS:
+        loop.add_signal_handler(signal_number, forward, signal_number)

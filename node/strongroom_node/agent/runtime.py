@@ -19,8 +19,8 @@ class Runtime:
 
     async def wait_until(self, event: asyncio.Event, deadline: float | None) -> bool:
         """Wait for an event, at most until a time on the monotonic clock. Return whether the event is set."""
-        seconds = math.inf if deadline is None else deadline - self.clock.monotonic()
-        return await wait_for_event(self.clock, event, seconds)
+        timeout_seconds = math.inf if deadline is None else deadline - self.clock.monotonic()
+        return await wait_for_event(self.clock, event, timeout_seconds)
 
     async def sleep_splay(self, seconds: float) -> None:
         """Sleep for a random time of up to `seconds`, so that a fleet does not act at the same moment."""

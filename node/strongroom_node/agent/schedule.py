@@ -13,8 +13,9 @@ from strongroom_node.agent.config.schema import TemplateSettings, Wait
 DEFAULT_WAIT: Final = Wait(0.1, 0.5)
 """The default debounce: simultaneous changes are written together, and constant changes cannot delay a file forever."""
 DELAY_SECONDS_MIN: Final = 0.25
-"""Keeps a secret with a TTL near zero from being fetched in a tight loop."""
+"""The shortest delay before a refetch, so that a secret with a TTL near zero is not fetched in a tight loop."""
 CERTIFICATE_THRESHOLD: Final = 0.9
+"""The fraction of its lifetime after which a certificate is replaced, before jitter."""
 _POLL_THRESHOLD: Final = 0.9
 _JITTER_FRACTION: Final = 0.05
 _FRACTION_MAX: Final = 0.99
@@ -107,5 +108,5 @@ class Burst:
 
 
 def extend_burst(burst: Burst | None, now: float) -> Burst:
-    """Record a change."""
+    """Return the burst extended by a change at `now`, or a new burst if `burst` is None."""
     return Burst(now if burst is None else burst.first_change_at, now)

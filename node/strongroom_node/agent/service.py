@@ -47,7 +47,7 @@ class Agent:
         self._proxy: ProxyService | None = None
         self._sessions: list[Session] = []
         self._components: list[_Component] = []
-        """Each runs as a task until the agent stops."""
+        """The components' main loops, each of which runs as a task until the agent stops."""
         self._exit_conditions: list[asyncio.Event] = []
         """The events that `exit_after_auth` waits for, in order."""
         self._stopped = asyncio.Event()

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 _KEY_BYTES: Final = 32
 _NONCE_BYTES: Final = 12
-_PUBLIC_KEY: Final = "curve25519_public_key"
+_PUBLIC_KEY_FIELD: Final = "curve25519_public_key"
 
 
 class SinkEncryptor:
@@ -26,10 +26,10 @@ class SinkEncryptor:
         private_key = X25519PrivateKey.generate()
         self._public_key = private_key.public_key().public_bytes_raw()
         try:
-            recipient = base64.b64decode(json.loads(recipient_json)[_PUBLIC_KEY])
+            recipient = base64.b64decode(json.loads(recipient_json)[_PUBLIC_KEY_FIELD])
             key = private_key.exchange(X25519PublicKey.from_public_bytes(recipient))
         except (ValueError, KeyError, TypeError, RecursionError):
-            raise ValueError(f'dh_path must contain JSON with a 32-byte "{_PUBLIC_KEY}" in base64') from None
+            raise ValueError(f'dh_path must contain JSON with a 32-byte "{_PUBLIC_KEY_FIELD}" in base64') from None
         if derive_key:
             salt, info = sorted((self._public_key, recipient))
             key = HKDF(SHA256(), _KEY_BYTES, salt, info).derive(key)
@@ -39,7 +39,7 @@ class SinkEncryptor:
         """Return the JSON envelope that holds `plaintext`."""
         nonce = secrets.token_bytes(_NONCE_BYTES)
         fields = {
-            _PUBLIC_KEY: self._public_key,
+            _PUBLIC_KEY_FIELD: self._public_key,
             "nonce": nonce,
             "encrypted_payload": self._cipher.encrypt(nonce, plaintext, aad),
         }

@@ -12,7 +12,7 @@ from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.response import WRAP_KEYS, ResponseEnvelope, order_keys
 from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
-from strongroom_node.agent.auto_auth import AutoAuth, format_ttl
+from strongroom_node.agent.auto_auth import AutoAuth, format_wrap_ttl
 from strongroom_node.agent.config.schema import SINK_MODE, SinkConfig
 from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.runtime import Runtime
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from strongroom_node.agent.sink_encryption import SinkEncryptor
 
 _LOCAL_BACKOFF: Final = REQUEST_BACKOFF._replace(max_seconds=4.0)
-"""An application may be waiting for its token after it wrote `dh_path`, so local failures are retried soon."""
+"""The backoff after a local failure. It is short because an application that wrote `dh_path` may be waiting."""
 _KEY_FILE_BYTES_MAX: Final = 4096
 
 _log: Final = structlog.get_logger("agent.sink")
@@ -89,7 +89,7 @@ class Sink:
         if not self._config.wrap_ttl:
             return token.encode()
         response = await self._auth.session.request(
-            "PUT", "sys/wrapping/wrap", {"token": token}, token=token, wrap_ttl=format_ttl(self._config.wrap_ttl)
+            "PUT", "sys/wrapping/wrap", {"token": token}, token=token, wrap_ttl=format_wrap_ttl(self._config.wrap_ttl)
         )
         return _encode_wrap_info(response.envelope())
 

@@ -17,7 +17,7 @@ from strongroom_node.agent.schedule import Burst, extend_burst
 
 FORWARDED_SIGNALS: Final = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 RESTART_WAIT: Final = Wait(2.0, 30.0)
-"""Restart after 2 s without a change, as Vault does. The maximum keeps constant changes from preventing it."""
+"""The debounce of a restart: 2 s without a change, as in Vault, but at most 30 s if the secrets keep changing."""
 STOP_TIMEOUT_SECONDS: Final = 30.0
 KILLED_EXIT_CODE: Final = 255
 
@@ -35,7 +35,7 @@ class Supervisor:
         self._burst: Burst | None = None
         self._wake = asyncio.Event()
         self._child: asyncio.subprocess.Process | None = None
-        self._has_shell = False
+        self._runs_in_shell = False
 
     def update(self, variables: Mapping[str, str]) -> None:
         """Set the values of all variables."""
@@ -45,13 +45,13 @@ class Supervisor:
             self._wake.set()
 
     def forward_signal(self, number: int) -> None:
-        """Send a signal to the current child, if there is one. A shell's programs receive it too."""
+        """Send a signal to the current child, if there is one. For a shell, signal its whole process group."""
         if self._child is not None and self._child.returncode is None:
             with suppress(ProcessLookupError):
-                (os.killpg if self._has_shell else os.kill)(self._child.pid, number)
+                (os.killpg if self._runs_in_shell else os.kill)(self._child.pid, number)
 
     async def run(self) -> int:
-        """Return the child's exit code once it exits on its own. Cancellation stops it. Raises AgentFailed."""
+        """Run the child until it exits, and return its exit code. Cancellation stops the child. Raises AgentFailed."""
         await self._wake.wait()
         while True:
             variables, self._burst = self._variables, None
@@ -71,14 +71,14 @@ class Supervisor:
 
     async def _start_child(self, variables: Mapping[str, str]) -> asyncio.subprocess.Process:
         command = self._config.command
-        self._has_shell = len(command) == 1 and len(command[0].split()) > 1 and shutil.which(command[0]) is None
-        if self._has_shell:
+        self._runs_in_shell = len(command) == 1 and len(command[0].split()) > 1 and shutil.which(command[0]) is None
+        if self._runs_in_shell:
             command = ("sh", "-c", _build_traps(self._config.restart_stop_signal) + command[0])
         try:
             with ExitStack() as files:
                 child = await asyncio.create_subprocess_exec(
                     *command,
-                    process_group=0 if self._has_shell else None,
+                    process_group=0 if self._runs_in_shell else None,
                     env={**self._environ, **variables},
                     stdout=_open_output(self._config.child_process_stdout, files),
                     stderr=_open_output(self._config.child_process_stderr, files),

@@ -14,13 +14,13 @@ _DASH_HINT: Final = '\nFor a key with a dash, use index, as in: index .Data.data
 
 @dataclass(frozen=True, slots=True)
 class LoadedTemplate:
-    """A parsed template. Two are equal if their settings and their text are."""
+    """A parsed template. Equality compares the settings and the source text, not the parsed form."""
 
     config: TemplateConfig
     source: bytes = field(repr=False)
     template: Template = field(compare=False)
     certificate_destinations: tuple[str, ...] = ()
-    """The destinations that share their certificates, including this one."""
+    """The destinations of all templates that share this template's `pkiCert` certificates, including its own."""
 
 
 def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]]:
@@ -32,7 +32,9 @@ def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]
         except OSError as error:
             errors.append(f"{block.location}: cannot read the template: {describe_error(error)}")
         except TemplateError as error:
-            errors.append(locate_error(block, error) + _DASH_HINT * error.message.startswith("bad character U+002D"))
+            errors.append(
+                describe_template_error(block, error) + _DASH_HINT * error.message.startswith("bad character U+002D")
+            )
     return _pair_certificates(templates), errors
 
 
@@ -78,7 +80,7 @@ def _load_template(config: TemplateConfig) -> LoadedTemplate:
     return LoadedTemplate(config, source, parse_template(source, options))
 
 
-def locate_error(config: TemplateConfig, error: TemplateError) -> str:
+def describe_template_error(config: TemplateConfig, error: TemplateError) -> str:
     """Describe a template's error with the file and line at which to correct it."""
     start = config.contents_location
     if config.source or start.position is None:

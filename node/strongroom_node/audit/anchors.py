@@ -20,7 +20,7 @@ from strongroom_storage.transaction import Transaction
 _log = structlog.get_logger("audit")
 
 DAYS_MAX: Final = 400
-"""Days for which an archived file can be verified on its own. After that, the subsequent files are needed too."""
+"""How many daily anchors a chain retains. An older archived file can be verified only with the files that follow it."""
 
 _CHAIN_ID_PATTERN: Final = re.compile(r"[0-9a-f]{16}")
 _HASH_PATTERN: Final = re.compile(r"[0-9a-f]{64}")

@@ -41,6 +41,7 @@ class AuditFailed(Internal):
 class _Trace(msgspec.Struct):
     """The audit state of one request, from its request entry to its response entry, held in `Request.audited`.
 
+    Despite its name, it is unrelated to `strongroom_cluster.traces`.
     It must not refer back to the request: only the garbage collector could free such a reference cycle.
     """
 
@@ -52,6 +53,7 @@ class _Trace(msgspec.Struct):
     shared: dict[str, SharedPart] = {}
     future: WriteFuture | None = None
     is_lost: bool = False
+    """Whether building an entry failed, so that the request must fail too."""
 
     def __repr__(self) -> str:
         """Omit the response, which may contain secrets."""
@@ -100,11 +102,11 @@ class AuditBroker:
 
         Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
-        trace = request.audited = _Trace(self._builders, self._get_timestamp())
-        future = trace.future = self._queue_entries(trace, request)
+        audit_state = request.audited = _Trace(self._builders, self._get_timestamp())
+        future = audit_state.future = self._queue_entries(audit_state, request)
         if has_side_effects:
             try:
-                await _wait_until_durable(trace, future)
+                await _wait_until_durable(audit_state, future)
             except RecordLost as lost_error:
                 self.requests_lost += 1
                 raise AuditFailed(REQUEST_NOT_AUDITED) from lost_error
@@ -114,17 +116,19 @@ class AuditBroker:
 
         Raises AuditFailed if this entry or the request entry cannot be stored.
         """
-        trace: _Trace | None = request.audited
-        if error is not None and (isinstance(error, AuditFailed) or (trace is None and _is_exempt_from_audit(error))):
+        audit_state: _Trace | None = request.audited
+        if error is not None and (
+            isinstance(error, AuditFailed) or (audit_state is None and _is_exempt_from_audit(error))
+        ):
             return
         now = self._get_timestamp()
         error_text = "" if error is None else _format_error(error)
-        if trace is None:  # the request was rejected before it was audited
-            trace = _Trace(self._load_builders(), now, error_text)
-        trace.response_entry = now, error_text, response
-        future = self._queue_entries(trace, request)
+        if audit_state is None:  # the request was rejected before it was audited
+            audit_state = _Trace(self._load_builders(), now, error_text)
+        audit_state.response_entry = now, error_text, response
+        future = self._queue_entries(audit_state, request)
         try:
-            await _wait_until_durable(trace, future)
+            await _wait_until_durable(audit_state, future)
         except RecordLost as lost_error:
             self.responses_lost += 1
             raise AuditFailed(RESPONSE_WITHHELD) from lost_error
@@ -137,20 +141,20 @@ class AuditBroker:
             self._batch_time = format_micros(micros(self._now()))
         return self._batch_time
 
-    def _queue_entries(self, trace: _Trace, request: Request) -> WriteFuture:
+    def _queue_entries(self, audit_state: _Trace, request: Request) -> WriteFuture:
         """Queue a request's pending entries. The future resolves when they are durable, or fails with RecordLost."""
-        if self._batch_future is not None and trace.future is self._batch_future:
+        if self._batch_future is not None and audit_state.future is self._batch_future:
             return self._batch_future  # the request is still queued, so both entries are written together
         if _is_device_request(request) and request.is_allowed:
             # An operator must be able to disable a failed device even when the spool is full.
             self._write_queued()
             records: list[tuple[str, bytes]] = []
-            self._add_entries(records, trace, request)
+            self._add_entries(records, audit_state, request)
             return self.writer.record(records, is_urgent=True)
         if self._batch_future is None:
             self._batch_future = WriteFuture()
             asyncio.get_running_loop().call_soon(self._write_queued)
-        self._queued.append((trace, request))
+        self._queued.append((audit_state, request))
         return self._batch_future
 
     def _write_queued(self) -> None:
@@ -159,25 +163,25 @@ class AuditBroker:
         if future is None:
             return
         records: list[tuple[str, bytes]] = []
-        for trace, request in queued:
+        for audit_state, request in queued:
             try:
-                self._add_entries(records, trace, request)
+                self._add_entries(records, audit_state, request)
             except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
-                trace.is_lost = True
+                audit_state.is_lost = True
                 _log.error("cannot build an audit entry; rejecting the request", error=type(error).__name__)
         write = self.writer.record(records)
         write.add_done_callback(lambda: future.resolve(0) if write.error is None else future.fail(write.error))
 
-    def _add_entries(self, records: list[tuple[str, bytes]], trace: _Trace, request: Request) -> None:
+    def _add_entries(self, records: list[tuple[str, bytes]], audit_state: _Trace, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
-        response_entry = trace.response_entry
+        response_entry = audit_state.response_entry
         if response_entry is not None and _is_device_request(request):
-            trace.builders = {**trace.builders, **self._load_builders()}
-        for device, builder in trace.builders.items():
-            shared = trace.shared.get(device)
+            audit_state.builders = {**audit_state.builders, **self._load_builders()}
+        for device, builder in audit_state.builders.items():
+            shared = audit_state.shared.get(device)
             if shared is None:
-                shared = trace.shared[device] = builder.build_shared_part(request, self._get_audited_headers())
-                records.append((device, builder.build_request_entry(shared, trace.time, trace.error)))
+                shared = audit_state.shared[device] = builder.build_shared_part(request, self._get_audited_headers())
+                records.append((device, builder.build_request_entry(shared, audit_state.time, audit_state.error)))
             if response_entry is not None:
                 time, error, response = response_entry
                 records.append((device, builder.build_response_entry(shared, request, response, time, error)))
@@ -221,12 +225,12 @@ def _is_device_request(request: Request) -> bool:
     )
 
 
-async def _wait_until_durable(trace: _Trace, future: WriteFuture) -> None:
-    """Wait until a request's entries are durable, up to those of `future`. Raises RecordLost."""
-    if trace.future is not None and trace.future is not future:
-        await trace.future
+async def _wait_until_durable(audit_state: _Trace, future: WriteFuture) -> None:
+    """Wait until the request entry and the entries of `future` are durable. Raises RecordLost."""
+    if audit_state.future is not None and audit_state.future is not future:
+        await audit_state.future
     await future
-    if trace.is_lost:
+    if audit_state.is_lost:
         raise RecordLost("failed to build the audit entry")
 
 

@@ -21,7 +21,7 @@ _CHAIN_FIELDS_PATTERN: Final = re.compile(
     rb',"chain":\{"id":"([0-9a-f]{16})","number":([1-9][0-9]{0,18}),"previous":"([0-9a-f]{64})","hash":"([0-9a-f]{64})"\}\}'
 )
 _create_sha256: Final = hashlib.sha256().copy
-"""Faster than `hashlib.sha256`, which looks up the algorithm on every call."""
+"""Creates a SHA-256 object faster than `hashlib.sha256`, which looks up the algorithm on every call."""
 
 _CHAIN_FIELDS_BYTES_MAX: Final = 250
 _HASH_SUFFIX_BYTES: Final = len(b',"hash":"') + 64 + len(b'"}}')
@@ -78,7 +78,7 @@ class ChainFault(NamedTuple):
 
 
 class ChainRange(NamedTuple):
-    """The range of a chain's records that was read, from `first` to `last`. Anchors prove it up to `last_anchored`."""
+    """The records of a chain that were read, from `first` to `last`. Anchors cover those up to `last_anchored`."""
 
     first: int
     last: ChainLink
@@ -104,7 +104,7 @@ def verify_lines(
 
     `get_anchors` returns a chain's anchored hashes by record number, or nothing if the cluster does not know the chain.
     It is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number,
-    as it does after log rotation. Unless `is_archive` is set, it must reach the latest anchor.
+    as it does after log rotation. Unless `is_archive` is set, each chain must reach its latest anchor.
     """
     ranges: dict[str, ChainRange] = {}
     anchored: dict[str, Mapping[int, str]] = {}

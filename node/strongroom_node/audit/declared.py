@@ -20,7 +20,7 @@ from strongroom_node.sdk.errors import BadRequest
 _log = structlog.get_logger("audit")
 
 _OPTION_CHANGE_FORMAT: Final = 4
-"""Older nodes do not notice that the options of an enabled device changed."""
+"""The storage format from which nodes detect a change to the options of an enabled device."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +76,7 @@ class DeclaredDevices:
         self._removed_paths -= removed_paths
 
     async def apply_or_log(self) -> None:
-        """Apply the stanzas, and log a conflict. It must not stop the node, whose API is needed to resolve it."""
+        """Apply the stanzas, and only log a conflict: the node must keep running, because the fix needs its API."""
         try:
             await self.apply()
         except BadRequest as error:
@@ -132,7 +132,7 @@ class DeclaredDevices:
         return dict(devices) if failures and devices.keys() - merged.keys() else merged
 
     def _build_device(self, declaration: DeviceDeclaration, devices: Mapping[str, AuditDevice]) -> AuditDevice:
-        """Build the device of a stanza. One that is already enabled keeps its salt and its undelivered records."""
+        """Build the device of a stanza. An already enabled device keeps its salt and its undelivered records."""
         options = dict(declaration.options)
         device = devices.get(declaration.path)
         if device is None:

@@ -19,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest
 _log = structlog.get_logger("audit")
 
 DELIVERY_DELAY_SECONDS: Final = 0.2
-"""The delay between deliveries under a steady load. A delivery costs more than a request, whatever its size."""
+"""The delay between deliveries under a steady load. Even a small delivery costs more than a request."""
 
 BURST_DELIVERIES: Final = 25
 """The burst size after an idle period, so that an operator sees the record of a command right away."""
@@ -28,7 +28,7 @@ _DELAY_SECONDS_MIN: Final = 0.005
 
 RETRY_BACKOFF: Final = Backoff(0.5, 30.0)
 LAGGING_SECONDS: Final = 10.0
-"""A device that has been behind for longer is reported as lagging."""
+"""How long a device may be behind the spool before it is reported as lagging."""
 
 _POSITION_FORMAT: Final = struct.Struct(">QQ")
 
@@ -134,7 +134,7 @@ class DeviceDelivery:
         self._executor.shutdown(wait=False)
 
     async def _finish_delivery(self, started_at: float, end: SpoolPosition) -> None:
-        """Update the state after a delivery. `end` is where the spool ended at its start; it may have grown since."""
+        """Update the state after a delivery. `end` is the position of the spool's end when the delivery started."""
         if self.last_error:
             _log.info("audit device recovered", device=self.path, behind_seconds=round(self.lag_seconds))
             self.last_error, self._retry_seconds = "", 0.0

@@ -99,7 +99,7 @@ class EntryBuilder:
         `headers` holds the audited request headers by lowercase name, with their HMAC flag.
         """
         caller, mount = request.auth, request.mount
-        # A token that Vault signed has many forms, and the cached part contains the hash of one.
+        # A token that Vault signed has many encodings, and the cached part holds the hash of the one that was sent.
         token_id = caller and (self.hasher.hash_text(request.token) if caller.has_signed_form else caller.key)
         key = (token_id, mount.uuid if mount else request.namespace, request.granting_policies)
         common = self._common_parts.get(key)
@@ -111,7 +111,7 @@ class EntryBuilder:
             or common.granting_namespaces != request.granting_namespaces
             or not request.is_allowed
         ):
-            common = self._build_common_members(key, request)
+            common = self._build_common_part(key, request)
         members = _encode(
             _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
@@ -155,16 +155,16 @@ class EntryBuilder:
 
     # --- the request
 
-    def _build_common_members(self, key: tuple[object, ...], request: Request) -> _CommonPart:
+    def _build_common_part(self, key: tuple[object, ...], request: Request) -> _CommonPart:
         caller, mount, namespace = request.auth, request.mount, request.resolved_namespace
         auth: dict[str, Any] = {"token_type": "default"}
-        shared_request: dict[str, Any] = {"namespace": {"id": namespace.id, **_omit_empty(path=namespace.path)}}
-        shared_response = {} if mount is None else _format_mount(mount, namespace)
+        request_members: dict[str, Any] = {"namespace": {"id": namespace.id, **_omit_empty(path=namespace.path)}}
+        response_members = {} if mount is None else _format_mount(mount, namespace)
         if mount is not None:
             # The version that an external plugin runs depends on pins and reloads, so it is not known here.
             version = "" if mount.is_external else RUNNING_VERSION
-            shared_request |= shared_response | _omit_empty(mount_running_version=version)
-            shared_response |= _omit_empty(mount_running_plugin_version=version)
+            request_members |= response_members | _omit_empty(mount_running_version=version)
+            response_members |= _omit_empty(mount_running_plugin_version=version)
         if caller is not None:
             token, accessor = (
                 self._hash_text(request.token),
@@ -175,11 +175,11 @@ class EntryBuilder:
             )
             if caller.has_signed_form:  # as in Vault, `request.client_token` finds the requests of all its forms
                 token = self._hash_text(extract_stored_token(request.token))
-            shared_request |= {
+            request_members |= {
                 "client_id": caller.entity_id or derive_client_id(caller.policies, caller.namespace),
                 "client_token": token,
             }
-            shared_request |= _omit_empty(client_token_accessor=accessor)
+            request_members |= _omit_empty(client_token_accessor=accessor)
         if request.is_allowed is not None:
             granting_policies = _format_granting_policies(request)
             auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting_policies)}
@@ -189,8 +189,8 @@ class EntryBuilder:
             request.granting_namespaces,
             mount,
             _encode(auth),
-            _encode(shared_request)[1:-1] + b",",
-            _encode(shared_response)[:-1] + b"," if shared_response else b"{",
+            _encode(request_members)[1:-1] + b",",
+            _encode(response_members)[:-1] + b"," if response_members else b"{",
         )
         if request.is_allowed:
             if len(self._common_parts) >= COMMON_CACHE_SIZE:

@@ -67,7 +67,7 @@ class Hasher:
         """Hash like `hash_tree`, but replace an object with too many values by one HMAC of its JSON encoding."""
         if type(value) is dict and len(value) <= VALUES_MAX and _SCALAR_TYPES.issuperset(map(type, value.values())):
             return self.hash_tree(value, unhashed_keys)  # a flat object, as in most requests, needs no counting
-        # The length of raw JSON is an upper bound on its values, so counting commas is rarely needed.
+        # The length of raw JSON is an upper bound on its number of values, so counting commas is rarely needed.
         if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
             return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
         return self.hash_tree(value, unhashed_keys)

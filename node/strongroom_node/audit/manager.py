@@ -39,7 +39,7 @@ MAINTENANCE_INTERVAL_SECONDS: Final = 1.0
 """Poll interval for devices that were enabled through another node."""
 
 ANCHOR_INTERVAL_SECONDS: Final = 5.0
-"""Interval for sending the latest links to the cluster. More recent records could still be altered undetected."""
+"""Interval for sending the latest links to the cluster. Records after those links can be altered undetected."""
 
 STOP_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for the final delivery at shutdown. Undelivered records stay in the spool."""
@@ -59,8 +59,8 @@ class DeviceRestrictions:
     def resolve_device(self, device: AuditDevice) -> tuple[AuditDevice, AllowedDirectories]:
         """Return a device as this node opens it, and the directories that its file may be in.
 
-        A node's own stanza names its destination. Without one, the stored device gets no more trust than one from the
-        API: otherwise a restored snapshot could direct writes to any file.
+        If this node has a stanza for the device, the stanza sets the destination. Otherwise the stored device is
+        restricted like a device enabled through the API, so that a restored snapshot cannot direct writes to any file.
         """
         for declaration in self.declared:
             if declaration.path == device.path:

@@ -18,16 +18,16 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.files import open_subdirectory
 
 SCAN_BYTES_MAX: Final = 64 << 20
-"""Bytes per search, about 25,000 requests. Most blocks need only one substring search."""
+"""The most bytes that one search scans, about 25,000 requests. Most blocks need only one substring search."""
 
 BLOCK_BYTES: Final = 256 << 10
-"""Small enough that the thread never holds the GIL for long."""
+"""The size of each read. It is small enough that the thread never holds the GIL for long."""
 
 OUT_OF_ORDER_SECONDS: Final = 300.0
-"""Nodes that share a file deliver their records independently, so a search continues this far beyond its start time."""
+"""How far a search reads back past `start_time`, because nodes that share a file write their records out of order."""
 
 NAMESPACE_DEPTH_MAX: Final = 8
-"""The leading segments of a path that may name namespaces, as in `namespaces/names.py`."""
+"""How many leading segments of a path may name namespaces, as in `namespaces/names.py`."""
 
 
 class SearchQuery(msgspec.Struct, frozen=True):
@@ -43,7 +43,7 @@ class SearchQuery(msgspec.Struct, frozen=True):
 
 
 class Access(msgspec.Struct, frozen=True):
-    """One audited request. `path` starts at the root namespace; `namespace` is empty there, or ends with a slash."""
+    """One audited request. `path` starts at the root namespace; `namespace` ends with a slash, or is empty."""
 
     time: str
     request_id: str
@@ -163,9 +163,10 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
 
 
 def _build_needles(path: str) -> Iterator[bytes]:
-    """Yield byte strings of which one occurs in every record for a path, with or without a trailing slash.
+    """Yield search strings. Every record for the path, with or without a trailing slash, contains at least one.
 
-    A record holds the path of its namespace and the rest separately. That namespace may have been deleted since.
+    A record holds its namespace's path and the rest of the path in separate fields. The namespace may have been
+    deleted since, so every leading part of the path is a candidate.
     """
     yield b'"path":' + msgspec.json.encode(path.removesuffix("*").removesuffix("/"))[:-1]
     segments = path.split("/", NAMESPACE_DEPTH_MAX)

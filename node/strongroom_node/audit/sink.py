@@ -4,7 +4,7 @@ from typing import Protocol
 
 
 class SinkFailed(Exception):
-    """The device did not accept all lines, and they will be retried. The message is logged and must hold no record."""
+    """The device did not accept all lines, so they are retried. The message is logged, and must not quote a record."""
 
 
 class Sink(Protocol):

@@ -2,7 +2,7 @@
 
 A segment `%016d.log` starts with a JSON line that holds the latest link of every chain. Each further line is one
 record: the device ID, a space, and the line to deliver. A crash may leave a partial, unacknowledged record at the end,
-which is truncated at the next start. So are the zeros that pad the latest segment (ADR 0066).
+which is truncated at the next start, together with the zeros that pad the latest segment (ADR 0066).
 """
 
 import os
@@ -20,7 +20,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import free_bytes, sync_directory, write_all
 
 SEGMENT_BYTES: Final = 16 << 20
-"""Small, so that delivered records are deleted soon; large enough that new files are rare."""
+"""The size at which a new segment starts: small enough to delete delivered records soon, with few new files."""
 
 SPOOL_BYTES_MAX: Final = 4 << 30
 """Maximum size of the undelivered backlog: a few million requests."""
@@ -116,7 +116,7 @@ class Spool:
             heads = msgspec.json.decode(raw[:valid_end], type=dict[str, ChainHead])
         except msgspec.DecodeError:
             heads = {}  # a corrupt header must not lose the records after it
-        # No record contains a zero. A power failure can leave some before later pages of an unacknowledged write.
+        # No record contains a zero byte. After a power failure, pages of an unacknowledged write may follow the zeros.
         padding_start = raw.find(b"\x00", max(len(raw) - PADDING_BYTES, 0))
         while end := raw.find(b"\n", offset, len(raw) if padding_start < 0 else padding_start) + 1:
             device, _, line = raw[offset : end - 1].partition(b" ")

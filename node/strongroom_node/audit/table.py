@@ -11,7 +11,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_uuid
 
 DEVICES_MAX: Final = 16
-"""Limited because every request costs entries for each device."""
+"""The limit on enabled devices, because every request is audited once for each device."""
 
 PATH_CHARACTERS_MAX: Final = 200
 
@@ -56,7 +56,7 @@ class DeviceTable:
         await tx.commit()
 
     async def remove(self, path: str) -> bool:
-        """Disable the device at a path, if there is one."""
+        """Disable the device at a path, and return whether there was one."""
         with self._view.transaction() as tx:
             devices = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
             remaining_devices = {device_path: device for device_path, device in devices.items() if device_path != path}

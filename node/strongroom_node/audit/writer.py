@@ -85,11 +85,11 @@ class SpoolWriter:
         encoded = self._spool.encode_records(records)
         if not self._sync_speed.is_slow:
             try:
-                seconds = self._write_to_spool(encoded)
+                duration_seconds = self._write_to_spool(encoded)
             except OSError as error:
                 future.fail(self._report_failure(str(error)))
             else:
-                self._acknowledge_batch(future, seconds)
+                self._acknowledge_batch(future, duration_seconds)
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit")

@@ -28,7 +28,7 @@ class CorruptArchive(Exception):
 
 
 class SnapshotArchive(NamedTuple):
-    """The description of a complete snapshot. `meta` is its `meta.json`."""
+    """A summary of a complete snapshot. `meta` is its `meta.json`; `has_seal` means it has `SHA256SUMS.sealed`."""
 
     meta: dict[str, Any]
     state_bytes: int

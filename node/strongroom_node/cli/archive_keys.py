@@ -6,7 +6,7 @@ from strongroom_node.cli.archive import CorruptArchive
 
 
 class KeyCounter:
-    """Groups the keys that start with `prefix` by their first `depth` segments; 0 lists each key by itself."""
+    """Groups the keys that start with `prefix` by their first `depth` segments; depth 0 counts each key separately."""
 
     def __init__(self, depth: int, prefix: str) -> None:
         self.counts: dict[str, dict[str, int]] = {}

@@ -14,13 +14,13 @@ from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.progress import ProgressLine
 
 LINE_BYTES_MAX: Final = 128 << 20
-"""Four times the largest request, whose strings an audit device replaces with longer hashes."""
+"""Maximum length of a log line: four times the largest request, because audit hashes are longer than many strings."""
 
 REQUESTS_MAX: Final = 2_000_000
-"""Distinct requests, which take about 1 GB of memory."""
+"""Maximum number of distinct requests. That many take about 1 GB of memory."""
 
 PATH_CHARACTERS_MAX: Final = 4096
-"""The server's limit."""
+"""Maximum length of a request path, as on the server."""
 
 _OPERATIONS: Final = frozenset({"read", "header", "list", "scan", "create", "update", "patch", "delete"})
 _GZIP_MAGIC: Final = b"\x1f\x8b"

@@ -16,7 +16,7 @@ from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, UsageFailed
 from strongroom_node.cli.flags import Flag, parse_flags
 from strongroom_node.cli.lookup import find_command, load_command
-from strongroom_node.cli.path_completion import COMPLETION_SETTINGS, complete_file, complete_path
+from strongroom_node.cli.path_completion import COMPLETION_ENVIRONMENT, complete_file, complete_path
 from strongroom_node.cli.streams import Streams
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
@@ -64,7 +64,7 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
     if not isinstance(match.node, CommandEntry) or current_word.startswith("-"):
         return []
     command = load_command(match.node)
-    settings = {**environment, **COMPLETION_SETTINGS}
+    settings = {**environment, **COMPLETION_ENVIRONMENT}
     try:
         parsed = parse_flags(command.list_flags(), match.remaining_words, settings)
     except UsageFailed:  # the preceding flag still lacks its value

@@ -20,7 +20,7 @@ PROGRAM: Final = "strongroom"
 
 
 class Context(NamedTuple):
-    """Arguments, flags, streams, environment, and the program's name, for texts that suggest a command."""
+    """The inputs and streams of a running command. `program` is the name to use in messages that suggest a command."""
 
     program: str
     arguments: list[str]

@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_client.decoding import decode_document, decode_value
 from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
-from strongroom_node.cli.streams import STDIN, Streams, read_file
+from strongroom_node.cli.streams import STDIN_LABEL, Streams, read_file
 
 _PARSE_ERROR: Final = "Failed to parse K=V data"
 _VALUE_WARNING: Final = 'WARNING! The value of "{key}" {problem}, which is kept as part of it. To remove it: {remedy}'
@@ -49,7 +49,7 @@ def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
 
 def _add_argument(data: dict[str, Any], argument: str, streams: Streams) -> None:
     if argument == "-":
-        _merge_json(data, decode_document(streams.read_bytes(), STDIN))
+        _merge_json(data, decode_document(streams.read_bytes(), STDIN_LABEL))
         return
     if argument.startswith("@"):
         _merge_json(data, decode_document(_read_input_file(argument[1:]), argument[1:]))
@@ -81,13 +81,13 @@ def _read_input_file(path: str) -> bytes:
 def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -> str:
     """Decode a value byte for byte, and warn about invisible characters. `path` is empty for standard input."""
     try:
-        value = decode_value(content, path or STDIN)
+        value = decode_value(content, path or STDIN_LABEL)
     except ValueError as error:
         raise ValueError(_BASE64_HINT.format(reason=error, file=path or "FILE", key=key)) from error
     if not value.strip():
         streams.print_stderr(
             _BLANK_VALUE_WARNING.format(
-                source=path or STDIN, state="only white space" if value else "no content", key=key
+                source=path or STDIN_LABEL, state="only white space" if value else "no content", key=key
             )
         )
         return value

@@ -17,7 +17,7 @@ CAPABILITIES: Final = "create, read, update, patch, delete, list, scan, sudo, su
 
 
 def list_visible_engines(context: Context, error_prefix: str) -> dict[str, Body]:
-    """Return the visible secrets engines by mount path, with a trailing slash, or none on an error response.
+    """Return the visible secrets engines by mount path, with a trailing slash; an empty dict on an error response.
 
     Raises CommandFailed if the server is unreachable.
     """

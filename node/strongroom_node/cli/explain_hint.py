@@ -7,11 +7,11 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 _OPERATIONS: Final = {"LIST": "list", "PATCH": "patch", "DELETE": "delete", "PUT": "write", "POST": "write"}
 _PREFLIGHT_PREFIX: Final = "sys/internal/ui/mounts/"
-"""The `kv` commands look up the mount first. A 403 there concerns the rest of the path."""
+"""The prefix of the mount lookup that `kv` commands send first. A 403 for it concerns the path after the prefix."""
 _NESTED_DENIAL: Final = re.compile(r'permission denied: (?:the token lacks "(\w+)" on (.+))?')
 """Matches the error when an endpoint such as `sys/move` is allowed, but a path that it accesses is denied."""
 _NAMESPACE_TOKEN: Final = re.compile(r"hv[sb]\.[^.]+\.[A-Za-z0-9]+")
-"""Outside the root namespace, a token ends in the ID of its namespace."""
+"""Matches a token of a namespace other than root, which ends in the namespace's ID."""
 
 
 def is_namespace_missing(token: str, cause: BaseException | None) -> bool:
@@ -26,7 +26,7 @@ def find_listing_operation(url: str) -> str:
 
 
 def format_explain_hint(program: str, cause: BaseException | None) -> str:
-    """Return the hint for a denied request after a newline, or an empty string if `policy explain` cannot help."""
+    """Return a newline and the hint for a denied request, or an empty string if `policy explain` cannot help."""
     url = urlsplit(getattr(cause, "url", ""))
     path = unquote(url.path).partition("/v1/")[2].removeprefix(_PREFLIGHT_PREFIX)
     is_token_invalid = any("invalid token" in message for message in getattr(cause, "errors", ()))

@@ -8,6 +8,7 @@ from strongroom_client.environment import FALSE_WORDS, TRUE_WORDS, variable
 from strongroom_node.cli.errors import UsageFailed
 
 Kind = Literal["string", "bool", "*bool", "int", "uint", "duration", "strings", "key=value"]
+"""The type of a flag. `*bool` is an optional boolean, as in Vault's help; `strings` and `key=value` are repeatable."""
 BOOLEAN_KINDS: Final = frozenset({"bool", "*bool"})
 COMMAND_OPTIONS: Final = "Command Options"
 

@@ -69,7 +69,7 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
     if words and words[0].startswith("-"):
         return _run_global_flags(words, environment, streams, program)
     if words and words[0] == "help":
-        # After "--" or a global flag, "-h" would not stop the command from running.
+        # Keep only the command names: after "--" or a global flag, "-h" would not stop the command from running.
         names = takewhile(lambda word: not word.startswith("-"), words[1:])
         return run([*names, "-h"], environment, streams, program)
     match = find_command(words)
@@ -118,12 +118,12 @@ def _report_unknown_command(match: CommandMatch, streams: Streams, program: str)
     from strongroom_node.cli.tree import COMMANDS
 
     if match.remaining_words:
-        _suggest_commands(match.remaining_words[0], suggest_commands(match.remaining_words[0], COMMANDS), streams)
+        _print_suggestions(match.remaining_words[0], suggest_commands(match.remaining_words[0], COMMANDS), streams)
     streams.print_stderr(format_overview(program))
     return EXIT_UNKNOWN_COMMAND
 
 
-def _suggest_commands(word: str, names: Sequence[str], streams: Streams) -> None:
+def _print_suggestions(word: str, names: Sequence[str], streams: Streams) -> None:
     streams.print_stderr(
         f'Unknown command "{word}".' + (f" Did you mean {' or '.join(names)}?" if names else "") + "\n"
     )
@@ -137,7 +137,9 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
         streams.print_line(text)
         return OK
     if match.remaining_words:
-        _suggest_commands(match.remaining_words[0], suggest_commands(match.remaining_words[0], group.children), streams)
+        _print_suggestions(
+            match.remaining_words[0], suggest_commands(match.remaining_words[0], group.children), streams
+        )
     streams.print_stderr(text)
     return USAGE_ERROR
 

@@ -21,7 +21,7 @@ def list_manual_files(directory: Path) -> list[Path]:
 
 
 def iter_link_targets(page: Path, text: str) -> Iterator[Path]:
-    """Yield the file that each relative link in a text of `page` refers to."""
+    """Yield the file that each relative link in `text` refers to. `page` is the file that contains `text`."""
     return (_resolve(page, link["path"]) for link in _CODE_OR_LINK.finditer(text) if link["path"])
 
 

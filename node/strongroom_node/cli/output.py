@@ -45,7 +45,7 @@ def format_value(value: Any, output_format: str) -> str:
 
 
 def print_value(context: Context, value: Any) -> int:
-    """Print a value as json or yaml; a format of table or raw shows JSON."""
+    """Print a value as YAML if that format is requested, and otherwise as JSON."""
     context.streams.print_line(format_value(value, context.format))
     return OK
 

@@ -10,8 +10,8 @@ from strongroom_node.cli.commands.kv_path import find_kv_mount
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 
-COMPLETION_SETTINGS: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
-"""Client settings for completion, which must be fast because the user is waiting at the prompt."""
+COMPLETION_ENVIRONMENT: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": "0", "BAO_WRAP_TTL": "0"}
+"""Environment overrides for completion, which must be fast because the user is waiting at the prompt."""
 
 DESCENT_DEPTH_MAX: Final = 4
 _HELP_PATH_PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
@@ -20,7 +20,7 @@ _HELP_PATH_PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 def complete_path(context: Context, typed_prefix: str, *, is_kv_command: bool) -> list[str]:
     """Return the server paths that start with `typed_prefix`.
 
-    Set `is_kv_command` for commands that take KV keys of any version.
+    Set `is_kv_command` for the `kv` commands, whose paths have no `data/` or `metadata/` prefix on a KV v2 mount.
     """
 
     def list_children(directory: str) -> set[str]:

@@ -16,20 +16,20 @@ from strongroom_node.cli.output import print_secret
 
 
 def handle_pending_request(context: Context, client: SyncClient, path: str, response: Response) -> Response:
-    """Return the response of the approved request with -wait-for-approval. Otherwise raise CommandFailed."""
+    """With -wait-for-approval, wait and return the approved request's response. Without it, raise CommandFailed."""
     pending_request = parse_pending_request(path, response)
     namespace = f"{client.settings.namespace.strip('/')}/{pending_request.prefix}".strip("/")
-    option = f" -namespace={shlex.quote(namespace)}" if namespace else ""
+    namespace_flag = f" -namespace={shlex.quote(namespace)}" if namespace else ""
     context.streams.print_stderr(
         f"This request needs approval within {format_seconds(pending_request.ttl_seconds)}, and has not run yet. "
         "An approver runs:\n\n    "
-        + escape_controls(f"{context.program} approval approve{option} {pending_request.accessor}")
+        + escape_controls(f"{context.program} approval approve{namespace_flag} {pending_request.accessor}")
         + "\n"
     )
     if not context.flags.get_bool("wait-for-approval"):
-        code = _print_wrapping_token(context, response)
-        advice = f'\nOnce it is approved, run it with "{context.program} unwrap{option} WRAPPING_TOKEN".'
-        raise CommandFailed(f"{advice} To wait instead, use -wait-for-approval.", code)
+        exit_code = _print_wrapping_token(context, response)
+        advice = f'\nOnce it is approved, run it with "{context.program} unwrap{namespace_flag} WRAPPING_TOKEN".'
+        raise CommandFailed(f"{advice} To wait instead, use -wait-for-approval.", exit_code)
     client = client.with_settings(wrap_ttl="", retries_max=0)  # a repeated unwrap would hide the first one's outcome
     try:
         _wait_for_decision(client, pending_request)
@@ -41,7 +41,7 @@ def handle_pending_request(context: Context, client: SyncClient, path: str, resp
 
 
 def _print_wrapping_token(context: Context, response: Response) -> int:
-    """Print the wrapping token. Return OK only if `-field` selects a wrapping field, and otherwise PENDING."""
+    """Print the wrapping token and return the exit code: OK if `-field` selects a wrapping field, else PENDING."""
     field = context.flags.get_string("field") if context.flags.is_declared("field") else ""
     envelope = response.envelope()
     if field and not field.startswith("wrapping_"):  # a script would mistake stdout for the secret

@@ -15,7 +15,7 @@ from typing import BinaryIO, Final, NamedTuple, Self, TextIO
 REDRAW_INTERVAL_SECONDS: Final = 0.2
 LOG_INTERVAL_SECONDS: Final = 10.0
 ESTIMATE_AFTER_SECONDS: Final = 1.0
-"""A rate from a shorter period is mostly noise."""
+"""How long a phase runs before its rate and remaining time are shown. An earlier rate is mostly noise."""
 
 WAIT_DELAY_SECONDS: Final = 2.0
 """How long an ordinary request may take before a terminal shows that the command is waiting."""
@@ -27,7 +27,7 @@ _COLUMNS_DEFAULT: Final = 80
 
 
 class _Sample(NamedTuple):
-    """The latest update. Without a `unit`, only the ratio of `done` and `total` is shown. A total of 0 is unknown."""
+    """The latest update. Without a `unit`, only the ratio `done / total` is shown. `total` is 0 if unknown."""
 
     label: str
     done: float
@@ -44,7 +44,7 @@ class _Sample(NamedTuple):
 class ProgressLine:
     """The progress of one command, as a context manager.
 
-    A thread repeats the latest update, so the line keeps updating while the command waits for a response. The rate and
+    A thread redraws the latest update, so the line keeps updating while the command waits for a response. The rate and
     the remaining time are measured from the first update of the current phase.
     """
 
@@ -54,25 +54,25 @@ class ProgressLine:
         self._clock = clock
         self._is_terminal = stderr.isatty()
         self._first_draw_time = clock() + (delay_seconds if self._is_terminal else LOG_INTERVAL_SECONDS)
-        self._due_time = self._first_draw_time
+        self._next_draw_time = self._first_draw_time
         self._step = ""
         self._sample: _Sample | None = None
         self._drawn_columns = 0
         self._lock = threading.Lock()
         self._stopped = threading.Event()
-        self._ticker = threading.Thread(target=self._tick, name="progress", daemon=True)
+        self._refresh_thread = threading.Thread(target=self._refresh_until_stopped, name="progress", daemon=True)
 
     def __enter__(self) -> Self:
-        """Start repeating the latest update."""
+        """Start the thread that redraws the line."""
         self._is_showing_token = _is_showing.set(True)
-        self._ticker.start()
+        self._refresh_thread.start()
         return self
 
     def __exit__(self, *_error: object) -> None:
         """Stop, and clear the line."""
         _is_showing.reset(self._is_showing_token)
         self._stopped.set()
-        self._ticker.join()
+        self._refresh_thread.join()
         self.clear()
 
     def start_step(self, number: int, steps: int) -> None:
@@ -107,7 +107,7 @@ class ProgressLine:
         """Write the latest update if the interval has passed."""
         with self._lock:
             now = self._clock()
-            if self._sample is None or now < self._due_time:
+            if self._sample is None or now < self._next_draw_time:
                 return
             text = _format_sample(self._sample, now)
             if self._is_terminal:
@@ -118,7 +118,7 @@ class ProgressLine:
                 self._drawn_columns = min(len(text), columns)
             else:
                 self._write(text + "\n")
-            self._due_time = now + (REDRAW_INTERVAL_SECONDS if self._is_terminal else LOG_INTERVAL_SECONDS)
+            self._next_draw_time = now + (REDRAW_INTERVAL_SECONDS if self._is_terminal else LOG_INTERVAL_SECONDS)
 
     def _update(self, phase: str, done: float, total: float, unit: str) -> None:
         label = self._step + phase
@@ -129,11 +129,11 @@ class ProgressLine:
         else:
             self._sample = _Sample(label, done, total, unit, now, done)
             if self._is_terminal:
-                self._due_time = self._first_draw_time
-        if now >= self._due_time:
+                self._next_draw_time = self._first_draw_time
+        if now >= self._next_draw_time:
             self.refresh()
 
-    def _tick(self) -> None:
+    def _refresh_until_stopped(self) -> None:
         while not self._stopped.wait(REDRAW_INTERVAL_SECONDS):
             self.refresh()
 

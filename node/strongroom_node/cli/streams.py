@@ -10,7 +10,7 @@ from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import fit_table, format_table
 
 INPUT_BYTES_MAX = 64 * 1024 * 1024
-STDIN = "standard input"
+STDIN_LABEL = "standard input"
 
 
 class NotTerminal(CommandFailed):
@@ -18,7 +18,7 @@ class NotTerminal(CommandFailed):
 
 
 class OutputFailed(Exception):
-    """Writing to standard output failed, for example on a full disk. A broken pipe has an empty message."""
+    """Writing to standard output failed, for example on a full disk. For a broken pipe, the message is empty."""
 
     def __init__(self, error: OSError) -> None:
         is_broken_pipe = isinstance(error, BrokenPipeError)
@@ -71,12 +71,12 @@ class Streams(NamedTuple):
 
     def read_bytes(self) -> bytes:
         """Read all of standard input. Raises UsageFailed if it exceeds INPUT_BYTES_MAX."""
-        return _read_limited(self.stdin, STDIN)
+        return _read_limited(self.stdin, STDIN_LABEL)
 
     def read_text(self) -> str:
         """Read standard input as text, such as a policy, key or token. Raises UsageFailed if it cannot be decoded."""
         try:
-            return decode_document(self.read_bytes(), STDIN)
+            return decode_document(self.read_bytes(), STDIN_LABEL)
         except ValueError as error:
             raise UsageFailed(str(error)) from error
 

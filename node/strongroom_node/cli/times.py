@@ -14,7 +14,7 @@ _TIME_OF_DAY: Final = re.compile(r"\d{1,2}:\d\d(:\d\d)?")
 def parse_time_flag(flags: Flags, name: str) -> str:
     """Convert a flag to RFC 3339, or to "" if it is empty. Raises UsageFailed.
 
-    The flag holds a duration before now, a time of today, or a date and time. Times are local unless they have a zone.
+    The flag holds an age such as `24h`, a time of day today, or a date and time. A time without a zone is local.
     """
     text = flags.get_string(name)
     if not text:

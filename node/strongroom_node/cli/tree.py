@@ -1,4 +1,4 @@
-"""The command tree: each command's location and summary. A command's module is imported only when needed."""
+"""The command tree: each command's module and summary. A command's module is imported only when needed."""
 
 from typing import Final
 

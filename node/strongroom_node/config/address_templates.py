@@ -10,6 +10,7 @@ from typing import Final
 from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, Function, FunctionError, MissingKey, Syntax, parse
 
 Interfaces = Callable[[], Mapping[str, str]]
+"""A function that returns the IP address of each network interface, by interface name."""
 
 _SIOCGIFADDR: Final = 0x8915
 
@@ -28,7 +29,7 @@ def list_local_addresses() -> dict[str, str]:
 
 
 def render_address(template: str, interfaces: Interfaces = list_local_addresses) -> str:
-    """Render a template. Raises TemplateError, also if this host lacks the address."""
+    """Render a template. Raises TemplateError if it is malformed, or if this host has no matching address."""
 
     def require_first_address(addresses: Iterable[str]) -> str:
         address = next(iter(addresses), "")

@@ -87,7 +87,7 @@ IGNORED_RAFT_PREFIXES: Final = (
     "raft_",
     "snapshot_interval",
 )
-"""Name prefixes of the settings inside stanzas that have no effect."""
+"""Name prefixes of the ignored settings in the `listener`, `telemetry` and `storage "raft"` stanzas."""
 
 
 def is_seal_available(kind: str) -> bool:

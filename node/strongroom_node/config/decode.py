@@ -55,7 +55,7 @@ def collect_readers(config_class: type[Any]) -> dict[str, tuple[str, Callable[[s
 
 
 def build_readers(parameters: Mapping[str, Parameter]) -> Readers:
-    """Return the readers of a block whose settings keep their names."""
+    """Return the readers for a block's parameters. Each value is decoded under its setting's own name."""
     return {name: (name, parameter.read) for name, parameter in parameters.items()}
 
 

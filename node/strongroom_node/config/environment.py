@@ -8,7 +8,7 @@ from strongroom_node.config import values
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.seal_environment import with_environment
+from strongroom_node.config.seal_environment import apply_seal_environment
 from strongroom_node.config.sources import read_variable
 from strongroom_node.config.storage import DATABASE_LOGINS, RaftConfig, StorageConfig, parse_retry_join
 from strongroom_node.hcl import HCLError, Kind, Literal, Position, Value
@@ -61,7 +61,7 @@ def apply_environment(
         changes["storage"] = _override_storage(config.storage, environ)
     seal_type = read_variable(environ, "SEAL_TYPE")
     seals = config.seals if seal_type is None else _select_seals(config.seals, seal_type[1].lower())
-    changes["seals"] = tuple(with_environment(seal, environ) for seal in seals)
+    changes["seals"] = tuple(apply_seal_environment(seal, environ) for seal in seals)
     return replace(config, **changes)
 
 
@@ -95,7 +95,10 @@ def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> Sto
 
 
 def _select_seals(seals: tuple[SealConfig, ...], kind: str) -> tuple[SealConfig, ...]:
-    """Select the enabled stanza of a type, or an empty one that its variables will fill. Keep disabled stanzas."""
+    """Return the enabled stanzas of the type `kind`, followed by all disabled stanzas.
+
+    If no enabled stanza has that type, an empty one is added, which takes its settings from the environment.
+    """
     enabled_seals = [seal for seal in seals if seal.type == kind and not seal.disabled]
     disabled_seals = [seal for seal in seals if seal.disabled]
     return (*(enabled_seals or [SealConfig(kind)]), *disabled_seals)

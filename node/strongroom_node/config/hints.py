@@ -6,7 +6,7 @@ from strongroom_node.hcl import Item
 
 
 def suggest_name(item: Item, valid_keys: Iterable[str]) -> str:
-    """Return a hint about the likely mistake, or an empty string."""
+    """Return a hint about the likely cause of an unknown key, or an empty string."""
     names = sorted(valid_keys)
     for key in item.keys[1:]:
         if key.text.lower() in names and key.position.line > item.position.line:

@@ -64,7 +64,7 @@ class ListenerConfig:
     role: str = setting(values.read_string, "default")
     """`default`, or `metrics_only` to serve only the metrics."""
     chroot_namespace: str = setting(values.read_string, "")
-    """Put before each request's namespace, so that clients reach only this namespace and its descendants."""
+    """A namespace that is prepended to each request's namespace, so that clients reach only it and its descendants."""
     require_request_header: bool = setting(values.read_boolean, default=False)
     """Respond with 412 to API requests without `X-Vault-Request: true`, to prevent request forgery."""
 
@@ -222,7 +222,7 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
 
 
 def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeCollector) -> tuple[str, ...]:
-    """Drop retired suites with a warning. Raises HCLError for an unknown name, or if no suite is left."""
+    """Drop retired suites with a warning. Raises HCLError for an unknown name, or if all suites are retired."""
     value = block.body.find("tls_cipher_suites")
     position = block.position if value is None else value.position
     names = tuple(suite.strip() for suite in suites)
@@ -283,14 +283,14 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
         if not is_valid:
             raise HCLError(position, reason)
     if listener.tls_pki_path or listener.tls_pki_names:
-        _check_pki(listener, position)
+        _check_tls_pki_settings(listener, position)
     elif listener.type == "tcp" and not listener.tls_disable and not _uses_acme(listener):
         for name in ("tls_cert_file", "tls_key_file"):
             if not getattr(listener, name):
                 raise HCLError(position, f"'{name}' must be set, or tls_disable = true")
 
 
-def _check_pki(listener: ListenerConfig, position: Position) -> None:
+def _check_tls_pki_settings(listener: ListenerConfig, position: Position) -> None:
     if listener.tls_cert_file or listener.tls_key_file:
         raise HCLError(position, "tls_pki_path and tls_cert_file are mutually exclusive")
     if _PKI_SIGN_PATH.fullmatch(listener.tls_pki_path) is None:

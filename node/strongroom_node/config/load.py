@@ -13,7 +13,7 @@ from strongroom_node.config.decode import Parameter, build_readers, decode_block
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.initialize.stanza import InitialRequest, decode_initialize
 from strongroom_node.config.listener import ListenerConfig, decode_listener
-from strongroom_node.config.local_copy import with_default_copy_path
+from strongroom_node.config.local_copy import apply_default_storage_path
 from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
@@ -94,7 +94,7 @@ def load_config(
     """Load files, directories and the environment, on top of `base` (the dev server's configuration) if provided.
 
     On a reload, the log level in the files takes precedence over the environment, as in Vault; otherwise it could not
-    be changed on a running server. The storage must be one of `storage_types`, if given. Raises ConfigInvalid.
+    be changed on a running server. If `storage_types` is set, it lists the allowed storage types. Raises ConfigInvalid.
     """
     return merge_sources(read_sources(paths, environ), environ, base, is_reload=is_reload, storage_types=storage_types)
 
@@ -157,7 +157,7 @@ def _finalize_config(
         _resolve_addresses(apply_environment(config, environ, ignored_settings)), state.locations
     )
     _check_config(config, storage_types)
-    config = with_default_copy_path(config, environ)
+    config = apply_default_storage_path(config, environ)
     state.notices += collect_notices(config, state.locations)
     return LoadedConfig(config, tuple(state.notices), state.locations)
 
@@ -198,7 +198,7 @@ def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCol
 
 
 def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
-    """Set a stanza that can occur only once. It replaces an earlier one entirely; their settings are not merged."""
+    """Set a stanza of which the configuration has only one. It replaces an earlier one; they are not merged."""
     previous_location = state.locations.get(name)
     if previous_location is not None and state.scalars.get(name) != value:
         report.warn(f"{name} replaces the whole stanza at {previous_location}", block.position)

@@ -19,8 +19,8 @@ _OWNER_FILE: Final = "owner"
 _LOCK_FILE: Final = "postgresql/lock"
 
 
-def with_default_copy_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
-    """Return the configuration with the default `path` filled in. Nothing is created."""
+def apply_default_storage_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
+    """Return the configuration with a database storage's default `path` filled in. No directory is created."""
     storage = config.storage
     if storage is None or storage.type not in DATABASE_LOGINS or "path" in storage.settings:
         return config
@@ -53,11 +53,12 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
 
 
 def _locate_legacy_directory() -> Path:
+    """Return the former default directory, whose name is the same for all nodes of one operating system user."""
     return Path(tempfile.gettempdir()) / f"strongroom-{os.getuid()}"
 
 
 def _compute_node_fingerprint(config: ServerConfig) -> str:
-    """Identify a node by its database and its listener. The password is left out, because it changes."""
+    """Return a hash of the node's database and listener address. The password is left out, because it changes."""
     settings = {} if config.storage is None else config.storage.settings
     try:
         parameters = parse_parameters(settings.get("connection_url", ""), shell_quoting=True)

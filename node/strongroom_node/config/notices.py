@@ -78,15 +78,15 @@ def _report_ignored_in_ha_storage(config: ServerConfig) -> Iterator[ConfigNotice
 
 def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for listener in config.listeners:
-        for name in _list_changed_fields(listener, availability.IGNORED_LISTENER_PREFIXES):
+        for name in _list_non_default_fields(listener, availability.IGNORED_LISTENER_PREFIXES):
             yield ConfigNotice(f"{name} of the listener on {listener.address} has no effect in this version")
         if listener.profiling.unauthenticated_pprof_access:
             yield ConfigNotice(f"profiling of the listener on {listener.address} has no effect in this version")
-    for name in _list_changed_fields(config.telemetry, availability.IGNORED_TELEMETRY_PREFIXES):
+    for name in _list_non_default_fields(config.telemetry, availability.IGNORED_TELEMETRY_PREFIXES):
         yield ConfigNotice(f"{name} of telemetry has no effect in this version")
     if config.storage is not None and config.storage.raft is not None:
         location = config.storage.location
-        for name in _list_changed_fields(config.storage.raft, availability.IGNORED_RAFT_PREFIXES):
+        for name in _list_non_default_fields(config.storage.raft, availability.IGNORED_RAFT_PREFIXES):
             yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', location)
 
 
@@ -163,7 +163,7 @@ def _is_loopback(host: str) -> bool:
 
 
 def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
-    """Warn about a path of exactly 32 characters, which is a valid raw key and may already protect a store."""
+    """Warn about a 32-byte key that looks like a path. It is not rejected, because it may already protect a store."""
     for name in ("current_key", "previous_key"):
         value = str(seal.settings.get(name, ""))
         if len(value.encode()) == KEY_BYTES and value.startswith(("/", "./", "../", "~/")):
@@ -173,7 +173,7 @@ def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
             yield ConfigNotice(text, seal.location)
 
 
-def _list_changed_fields(stanza: Any, prefixes: tuple[str, ...]) -> list[str]:
+def _list_non_default_fields(stanza: Any, prefixes: tuple[str, ...]) -> list[str]:
     """Return the names of the fields that start with one of the prefixes and differ from their defaults."""
     return [
         declaration.name

@@ -74,7 +74,7 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
 
 
 def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[ListenerConfig, ...], list[str]]:
-    """Return the running listeners with reloadable changes applied, and the rest as `listener ADDRESS: SETTING`."""
+    """Return the running listeners with the reloadable changes applied, and the changes that need a restart."""
     new_listeners = {(listener.type, listener.address): listener for listener in new.listeners}
     running_listeners: list[ListenerConfig] = []
     needs_restart: list[str] = []

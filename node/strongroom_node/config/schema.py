@@ -17,7 +17,7 @@ from strongroom_node.hcl import HCLError, Literal, Value
 from strongroom_node.telemetry.log import parse_level
 
 LEASE_TTL_SECONDS: Final = 2_764_800.0
-"""Vault's 768 hours, both for the default and the maximum."""
+"""The built-in value of `default_lease_ttl` and `max_lease_ttl`: 768 hours, as in Vault."""
 
 WORKERS_MAX: Final = 64
 
@@ -138,7 +138,8 @@ class ServerConfig:
     plugin_tmpdir: str = setting(values.read_string, "")
     """The directory for the plugins' sockets, instead of the system's temporary directory."""
     plugin_file_uid: int = setting(values.read_integer, 0)
-    """A user who may own plugin files, besides the server's. It or `plugin_file_permissions` enables both checks."""
+    """A UID that may own plugin files, besides the server's. Setting it or `plugin_file_permissions` enables the
+    checks of owner and mode."""
     plugin_file_permissions: int = setting(values.read_file_mode, 0)
     """The only mode with which plugin files and their directory may be writable by other users."""
     plugin_auto_download: bool = setting(values.read_boolean, default=False)

@@ -33,7 +33,7 @@ _SETTING_NAMES: Final[Mapping[str, str]] = {
     "ovhcloud": "endpoint kms_id key_id token client_cert client_key ca_cert",
     "tcloudpublic": "key_id region project access_key secret_key identity_endpoint",
 }
-"""Parameters of every seal of Vault 1.15 and OpenBao; each is a scalar."""
+"""The space-separated setting names of each seal type of Vault 1.15 and OpenBao. Every value is a scalar."""
 
 _COMMON_PARAMETERS: Final = {
     "type": Parameter(values.read_string, "The seal's type, usually written as the block's label."),

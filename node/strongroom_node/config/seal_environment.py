@@ -1,11 +1,11 @@
 """Environment variables for specific seal types. No I/O: the caller passes the environment.
 
-As in Vault, the environment takes precedence over the stanza, with Vault's two exceptions for `transit`. An explicit
+As in Vault, the environment takes precedence over the stanza, with Vault's two exceptions for `transit`. The stanza's
 address or token is kept, because `VAULT_ADDR` and `VAULT_TOKEN` are often set for the CLI. TLS settings come either
 from the stanza or from the environment, never from both.
 
-A disabled stanza takes only its missing settings from the environment. Otherwise both seals of a migration between
-seals of the same type would become identical.
+A disabled stanza takes only its missing settings from the environment. Otherwise, in a migration between seals of the
+same type, the old and the new seal would become identical.
 """
 
 from collections.abc import Mapping
@@ -63,7 +63,7 @@ _AWS_CREDENTIAL_SETTINGS: Final = frozenset({"access_key", "secret_key", "sessio
 """AWS credentials, which must all come from one source: a mix of two key pairs cannot sign a request."""
 
 
-def with_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig:
+def apply_seal_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig:
     """Return the stanza with the environment variables of its seal type applied."""
     stanza_settings = {name: value for name, value in seal.settings.items() if value}
     if str(stanza_settings.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:

@@ -127,11 +127,11 @@ def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, 
                 raise HCLError(
                     item.position, f'{name}: each key must be "default", a status code or a class such as "2xx"'
                 )
-            by_status.setdefault(item.name, {}).update(_parse_headers(name, item.value))
+            by_status.setdefault(item.name, {}).update(_read_headers(name, item.value))
     return by_status
 
 
-def _parse_headers(name: str, value: Value) -> dict[str, str]:
+def _read_headers(name: str, value: Value) -> dict[str, str]:
     headers: dict[str, str] = {}
     for element in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(element, ObjectValue):

@@ -25,8 +25,8 @@ class PolicySource(NamedTuple):
 class ACLResolver:
     """Compiles the policies of a token together with those of its entity.
 
-    Use it for everything about a caller. In other namespaces than root, a subclass also resolves the tokens of
-    ancestors, which are not in the namespace's own stores.
+    Look up a caller's token, entity and policies here, not in the namespace's own stores. Outside the root namespace, a
+    subclass also resolves the tokens of ancestors, which those stores do not hold.
     """
 
     def __init__(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> None:
@@ -38,7 +38,7 @@ class ACLResolver:
         """Returns the entry of a token that is valid in this namespace, or None."""
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
-        """Return the policies of a token's entity in its home, or None if the entity is disabled or deleted."""
+        """Return the identity policies that a token has in its home, or None if its entity is disabled or deleted."""
         if not entry.entity_id:
             return ()
         entity = self._identity.resolve(entry.entity_id)
@@ -68,13 +68,13 @@ class ACLResolver:
         Use `inline` for requests that have passed the policy check, whose policies are already compiled.
         """
         if entry.namespace != self._home:
-            return NO_RULES  # its policy names mean something else here
+            return NO_RULES  # the token's policy names refer to another namespace's policies
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return self._policies.get_acl(names, context, inline=inline)
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
-        """Return what `get_acl` compiles for a valid token, starting with its home."""
+        """Return the policies that `get_acl` compiles for a valid token, per namespace, starting with its home."""
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return [PolicySource(self._tokens.namespace, self._policies, (*entry.policies, *identity_policies), context)]
 

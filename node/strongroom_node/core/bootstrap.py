@@ -13,7 +13,7 @@ PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.{read_build_version().replace('+'
 
 
 async def write_initial_records(mounts: MountTable, settings: ClusterSettings, cluster_name: str, now: float) -> bool:
-    """Write the cluster's name, ID, default mounts and version entry if missing. Return whether it is new."""
+    """Write the cluster's name, ID, default mounts and version entry if missing. Return whether the cluster is new."""
     is_new = not settings.read("cluster").get("id")
     if is_new:
         name = cluster_name or f"vault-cluster-{random_bytes(4).hex()}"

@@ -11,7 +11,7 @@ from strongroom_node.core.approvals.store import ApprovalStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
-from strongroom_node.core.links import DescendantAccess, NamespaceLinks
+from strongroom_node.core.links import DescendantAccess, NamespaceDependencies
 from strongroom_node.core.mounts import external
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.plugins import PluginCatalog
@@ -114,26 +114,26 @@ class Components:
         return self.node.quotas
 
 
-def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
-    """Construct a namespace's components without reading or starting anything. `links` lead to other namespaces."""
-    namespace, scope, config, now = links.namespace, links.scope, node.config, node.now
-    mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), links.child_names)
+def build_components(node: NodeServices, deps: NamespaceDependencies) -> Components:
+    """Construct a namespace's components without reading or starting anything."""
+    namespace, scope, config, now = deps.namespace, deps.scope, node.config, node.now
+    mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), deps.child_names)
     tenant = namespace.tenant
     offload = PoolShare(node.policy_pool, tenant).run
     policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root, offload=offload, tenant=tenant)
-    identity = IdentityStore(scope, now, node.entity_budget, links.list_ancestor_views("identity/"), tenant)
+    identity = IdentityStore(scope, now, node.entity_budget, deps.list_ancestor_views("identity/"), tenant)
     index = LeaseIndex(scope, node.lease_pacer)
-    tokens = links.create_token_store(index)
-    acl_resolver = links.create_acl_resolver(policies, identity, tokens)
-    wrapping, approvals = _build_wrapping(node, links, tokens, acl_resolver)
+    tokens = deps.create_token_store(index)
+    acl_resolver = deps.create_acl_resolver(policies, identity, tokens)
+    wrapping, approvals = _build_wrapping(node, deps, tokens, acl_resolver)
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens, wrapping)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
-    router = Router(mounts, plugins.create_engine, node.path_tables, node.closing_engines)
+    router = Router(mounts, plugins.create_engine, node.path_tables, node.engine_close_tasks)
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_held)
-    expiration = ExpirationWorker(leases, tokens, index, task_runner, now, links.schedule_expiration)
+    expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
     list_auth = partial(plugins.list_names, "auth")
@@ -141,7 +141,7 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
     return Components(
         namespace=namespace,
         scope=scope,
-        descendants=links.descendants,
+        descendants=deps.descendants,
         config=config,
         now=now,
         metrics=node.metrics,
@@ -176,23 +176,23 @@ def build_components(node: NodeServices, links: NamespaceLinks) -> Components:
 
 
 def _build_wrapping(
-    node: NodeServices, links: NamespaceLinks, tokens: TokenStore, acl_resolver: ACLResolver
+    node: NodeServices, deps: NamespaceDependencies, tokens: TokenStore, acl_resolver: ACLResolver
 ) -> tuple[ResponseWrapper, ApprovalStep]:
     """Construct the components that issue wrapping tokens, which can be unwrapped from any namespace."""
 
     def find_wrapper(token: str) -> ResponseWrapper | None:
-        return None if (home := links.find_home(token)) is None else home.wrapping
+        return None if (home := deps.find_home(token)) is None else home.wrapping
 
     def find_approvals(token: str) -> ApprovalStep | None:
-        return None if (home := links.find_home(token)) is None else home.approvals
+        return None if (home := deps.find_home(token)) is None else home.approvals
 
-    scope = links.scope
+    scope = deps.scope
     now = node.now
     key_view = node.barrier.view("core/")
     wrapping = ResponseWrapper(scope, tokens, now, lambda: node.config.api_addr, key_view, find_wrapper)
     store = ApprovalStore(scope, tokens, wrapping, now)
-    events = ScopedEventSender(node.event_log, links.namespace)
-    return wrapping, ApprovalStep(store, acl_resolver, events, now, links.run_request, find_approvals)
+    events = ScopedEventSender(node.event_log, deps.namespace)
+    return wrapping, ApprovalStep(store, acl_resolver, events, now, deps.run_request, find_approvals)
 
 
 def _build_engine_services(
@@ -213,7 +213,7 @@ def _build_engine_services(
         scope.view(external_key_records.PREFIX),
         node.config.pkcs11_libraries,
         lambda name: connections.get_system(mounts.all()["sys/"], name),
-        node.closing_engines,
+        node.engine_close_tasks,
     )
     return EngineServices(
         now=node.now,

@@ -19,7 +19,10 @@ class ConditionChecker:
         self._require_active = require_active
 
     async def admit(self, request: Request, decision: Decision, validated_mfa: tuple[str, ...]) -> bool:
-        """Admit a request that only lacks approval, and return False if it still needs MFA. Raises PermissionDenied."""
+        """Allow a request that meets its conditions, or return False if it still needs MFA. Raises PermissionDenied.
+
+        A request that needs approval is allowed here, and deferred before its engine is called.
+        """
         needs_sudo = request.declaration is not None and request.declaration.sudo
         if not decision.is_conditional or (needs_sudo and not decision.sudo):
             raise PolicyDenied

@@ -29,6 +29,7 @@ class CoreConfig:
     dev_root_token: str = field(default="", repr=False)
     dev_kv_version: str = "2"
     autopilot_seconds: float = UPDATE_INTERVAL_SECONDS
+    """The interval between autopilot's health checks: `autopilot_update_interval`."""
     retry_join: tuple[JoinTarget, ...] = ()
     joins_as_non_voter: bool = False
     snapshot_dirs: tuple[str, ...] = ()

@@ -22,7 +22,7 @@ async def set_up_development(seal_manager: SealManager, components: Components) 
 
     Returns the key share in base64.
     """
-    if seal_manager.has_recovery_keys:
+    if seal_manager.uses_auto_unseal:
         init_keys = await seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
     else:
         init_keys = await seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))

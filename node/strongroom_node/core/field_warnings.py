@@ -20,7 +20,7 @@ _HEADER_NAME_LENGTH_MAX: Final = 64
 def warn_of_ignored_fields(request: Request, declaration: Path, response: Response | None) -> Response | None:
     """Return the response with a warning for each field of the request that had no effect.
 
-    A field that works in Vault turns a 204 into a 200, because Vault's clients show only the warnings of a body.
+    A field that only Vault implements turns a 204 into a 200, because Vault's clients show only warnings in a body.
     """
     captures = declaration.captures
     recognized_names = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}

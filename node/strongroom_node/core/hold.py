@@ -20,7 +20,7 @@ _PREFIX: Final = "core/takeover/"
 _STATE_KEY: Final = "state"
 _REPORT_PREFIX: Final = "report/"
 _REPORT_CHUNK_BYTES: Final = VALUE_BYTES_MAX // 2
-"""The report lists every source record that was not converted, so it can exceed the size limit of one value."""
+"""The size of a stored chunk. The report lists every unconverted source record, so it may not fit into one value."""
 
 _READS: Final = frozenset({Operation.READ, Operation.HEAD})
 

@@ -70,7 +70,7 @@ class LeasedSecrets:
         return True
 
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
-        """Delete the secrets of leases of one mount and kind, if they are records of their engine."""
+        """Delete the leases' secrets if their engine stores them as records. All leases have one mount and kind."""
         handler = self._find_handler(leases[0])
         if handler is None:
             for lease in leases:

@@ -42,18 +42,18 @@ class DescendantAccess(Protocol):
         """Raise NamespaceLocked if this namespace or an ancestor is locked."""
 
 
-class NamespaceLinks(Protocol):
+class NamespaceDependencies(Protocol):
     """The dependencies of a namespace's components that vary with its position in the tree."""
 
     namespace: Namespace
     scope: Scope
     child_names: StorageView
     schedule_expiration: Callable[[], None] | None
-    """Schedules a round of expiration; None for root, which has a loop of its own."""
+    """Schedules a run of the namespace's lease expiration; None for root, which has a background loop of its own."""
 
     @property
     def descendants(self) -> DescendantAccess:
-        """Return the access to the namespaces below this one."""
+        """Return the object that opens this namespace's descendants."""
 
     def list_ancestor_views(self, prefix: str) -> tuple[StorageView, ...]:
         """Return the view of a prefix in each ancestor, starting with root."""
@@ -62,10 +62,10 @@ class NamespaceLinks(Protocol):
         """Create the namespace's token store."""
 
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
-        """Create the namespace's resolver of callers."""
+        """Create the resolver that builds the ACL of a caller's token."""
 
     def find_home(self, token: str) -> "Components | None":
-        """Return the components of a wrapping token's home, or None if that is this one. Raises NamespaceLocked."""
+        """Return the components of a wrapping token's home, or None for this namespace. Raises NamespaceLocked."""
 
     def run_request(self, request: Request) -> Awaitable[Response | None]:
         """Handle a request on this node, like one that a client has just sent."""

@@ -48,11 +48,11 @@ class LoginProcessor:
         login, mount = response.login, route.mount
         if not isinstance(login, Login):
             return
-        if request.inline_entry is not None:  # an external plugin's login, which is not recognized earlier
+        if request.inline_entry is not None:  # an external plugin's login path is recognized only by its response
             raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
         entity_id = await self._resolve_entity(login, route)
-        login = _bind_login(login, mount, request.remote_address)
+        login = _apply_display_name_and_ip_binding(login, mount, request.remote_address)
         enforcements = self._find_enforcements(mount, entity_id)
         if enforcements and not entity_id:
             raise PermissionDenied  # MFA cannot be verified without an entity
@@ -176,7 +176,7 @@ class LoginProcessor:
         return entry
 
 
-def _bind_login(login: Login, mount: Mount, address: str) -> Login:
+def _apply_display_name_and_ip_binding(login: Login, mount: Mount, address: str) -> Login:
     """Prefix the login's display name with its mount, and bind the token to the address if configured.
 
     Unprintable characters are replaced: callers may choose their names, and engines pass them to external systems,

@@ -35,7 +35,11 @@ class MountManager:
     """Mount operations. Disabling and moving run in steps that are safe to interrupt and repeat."""
 
     def __init__(self, components: Components, statuses: OrderedDict[tuple[str, str], dict[str, Any]]) -> None:
-        """Create the manager. The node owns `statuses`, keyed by namespace and migration ID, to outlive evictions."""
+        """Create the manager.
+
+        `statuses` has the status of each move, by namespace and migration ID. The node owns it, so that it outlives an
+        evicted namespace.
+        """
         self._components = components
         self._move_statuses = statuses
 
@@ -121,7 +125,7 @@ class MountManager:
         await self._components.mounts.replace(tainted_mount, tainted_mount)
         return tainted_mount
 
-    def warn_of_interrupted(self) -> None:
+    def warn_of_tainted_mounts(self) -> None:
         """Log mounts whose removal or move was interrupted. They serve no requests until it is repeated."""
         for mount in self._components.mounts.all().values():
             if mount.tainted:

@@ -46,7 +46,7 @@ _HELP, _HEAD, _UPDATE, _ACTIVE, _ANY = (
     Where.ANY,
 )  # looking these up on the enum class costs five times as much
 _NO_FIELDS: dict[str, Field] = {}
-_NO_TYPES: frozenset[str] = frozenset()
+_NO_MEDIA_TYPES: frozenset[str] = frozenset()
 
 
 class NamespaceBoundary(Protocol):
@@ -143,7 +143,7 @@ class Pipeline:
         return declaration
 
     def _admit(self, request: Request, route: Route | None) -> None:
-        """Reject a request that the namespace serves to no caller. The root namespace serves all."""
+        """Reject a request that this namespace never serves, whoever the caller is. Overridden outside of root."""
 
     # --- token ---------------------------------------------------------------------------------------
 
@@ -196,6 +196,7 @@ class Pipeline:
             request.operation = Operation.CREATE
 
     async def _query_create_or_update(self, request: Request, route: Route | None) -> None:
+        """Turn an update of a missing resource into a create, for a path whose existence check is asynchronous."""
         query_exists = None if request.declaration is None else request.declaration.query_exists
         if request.operation is _UPDATE and route and query_exists and not await query_exists(route.engine, request):
             request.operation = Operation.CREATE
@@ -285,7 +286,7 @@ class Pipeline:
         return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
 
     async def _run_controlled(self, request: Request, route: Route) -> Response | None:
-        """Store a valid request that needs approval, or use up the approval of one and then run it."""
+        """Store a request that needs approval. If it is already approved, consume the approval and run it."""
         if (deferral := await self._components.approvals.defer_or_claim(request, route.mount)) is not None:
             return deferral
         request.approval = None
@@ -377,7 +378,7 @@ async def read_body(request: Request) -> None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_authenticated = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
-        media_types = _NO_TYPES if declaration is None else declaration.bodies
+        media_types = _NO_MEDIA_TYPES if declaration is None else declaration.bodies
         is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_known=is_authenticated)
         request.data = {} if is_raw else await deferred_body.read(is_known=is_authenticated)
         request.unread = None
@@ -395,8 +396,8 @@ def _has_side_effects(request: Request, route: Route | None) -> bool:
     """
     declaration = request.declaration
     if request.operation in _READ_OPERATIONS:
-        is_active = declaration is not None and declaration.where is _ACTIVE
-        return is_active or (route is not None and bool(route.type.secrets))
+        needs_active_node = declaration is not None and declaration.where is _ACTIVE
+        return needs_active_node or (route is not None and bool(route.type.secrets))
     return declaration is None or declaration.where is not _ANY
 
 

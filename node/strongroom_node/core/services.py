@@ -1,4 +1,4 @@
-"""The services that a process has once, and that the components of all its namespaces share."""
+"""The services that exist once per process, and that the components of all its namespaces share."""
 
 import time
 from collections import OrderedDict
@@ -71,7 +71,7 @@ class NodeServices:
             run_blocking=self.long_work_pool.run,
         )
         self.path_tables: PathTables = {}
-        self.closing_engines = BackgroundTasks()
+        self.engine_close_tasks = BackgroundTasks()
         self.move_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
         self.lease_pacer = Pacer()
         self.lockouts = LockoutTables(config.user_lockout)
@@ -86,7 +86,7 @@ class NodeServices:
     async def require_primary(self) -> None:
         """Raise NotActive, WriteFenced or ClusterOnHold unless this node may change external systems.
 
-        Only the primary's active node may, and after a takeover only once the cluster is activated.
+        Only the primary site's active node may change them, and not while the cluster is on hold after a takeover.
         """
         self.barrier.fence.require_unfenced()
         await self.require_active()

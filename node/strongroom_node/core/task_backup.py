@@ -1,4 +1,4 @@
-"""A backup of a trashed mount's tasks, for as long as a node without the trash may become active.
+"""A backup of a trashed mount's tasks, for as long as a node of a version without the trash may become active.
 
 Such a node deletes a due task whose mount is not in the table, so a restored mount would never rotate again. The backup
 is below the mount's own prefix, so that erasing the mount erases it too.
@@ -13,7 +13,7 @@ from strongroom_node.lease_index.index import PAGE_SIZE, LeaseIndex
 from strongroom_node.sdk.mount import Mount
 
 _TRASH_FORMAT: Final = 3
-"""Every version that reads this format keeps the tasks of a trashed mount."""
+"""The format from which no backup is needed: every version that reads it keeps the tasks of a trashed mount."""
 
 _PREFIX: Final = ".trashed-tasks/"
 
@@ -35,7 +35,7 @@ async def back_up_tasks(components: Components, mount: Mount) -> None:
 
 
 async def restore_tasks(components: Components, mount: Mount) -> None:
-    """Schedule the tasks of the backup that no longer exist. Call this before the mount is restored."""
+    """Reschedule each backed-up task that has been deleted since. Call this before the mount is restored."""
     tasks = TaskStore(LeaseIndex(components.scope), components.now)
     backup = components.scope.view(mount.storage_prefix + _PREFIX)
     after = ""

@@ -21,7 +21,7 @@ QUEUED_MAX: Final = 256
 
 TENANT_QUEUED_MAX: Final = QUEUED_MAX // 2
 ALL_TENANTS_QUEUED_MAX: Final = QUEUED_MAX * 3 // 4
-"""The parts of the queue for one top-level namespace with its descendants, and for all namespaces other than root."""
+"""The queue limits for one top-level namespace with its descendants, and for all namespaces other than root."""
 
 POLICY_THREADS: Final = 3
 """Threads that compile large policies. They need the GIL, so their number serves fairness, not throughput."""
@@ -38,7 +38,7 @@ BUSY_REQUESTS_PER_SECOND: Final = 50
 _SAMPLE_INTERVAL_SECONDS: Final = 0.25
 
 NICENESS: Final = 10
-"""A pool thread that wakes up must not preempt the event loop's thread."""
+"""The nice value of pool threads, so that one that wakes up does not preempt the event loop's thread."""
 
 
 class _Job(NamedTuple):
@@ -50,9 +50,10 @@ class _Job(NamedTuple):
 class ThreadPool:
     """A thread pool with a bounded queue, which no tenant can fill.
 
-    One tenant may use half of the threads, and all tenants together leave one to the root namespace. Without
-    `reserves_threads`, which suits short work, tenants may use every thread, and share them with all other callers.
-    `count_other_requests` returns a running total. While the rate of those requests is high, one thread stays idle.
+    One tenant may use half of the threads, and all tenants together leave one to the root namespace. With
+    `reserves_threads=False`, which suits short work, a tenant may use every thread.
+    `count_other_requests` returns the number of requests handled so far. While their rate is high, one thread stays
+    idle.
     """
 
     def __init__(

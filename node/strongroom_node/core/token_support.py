@@ -51,7 +51,7 @@ class CoreTokenSupport:
     async def require_conditions_inherited(self, request: Request, draft: TokenEntry) -> None:
         """Raise BadRequest if a new token would bypass an approval or MFA requirement of the request's token.
 
-        A token with another entity, or with none, inherits no condition: its creator could approve its requests.
+        A token with another entity, or with none, inherits no requirement: its creator could approve its requests.
         """
         parent, resolver = request.auth, self._acl_resolver
         if parent is None or not (acl := resolver.get_acl(parent, request.identity_policies)).has_conditions:

@@ -22,11 +22,11 @@ PREFIX: Final = "counters/"
 ERASE_BATCH_KEYS: Final = 1000
 
 _DATA_PREFIXES: Final = ("requests/", "reads/", "census/")
-_ERASED_KEY: Final = "erased"
+_ERASE_TIME_KEY: Final = "erased"
 
 
 class NamespaceUsage:
-    """Counts a namespace's requests with `count`, and holds its stores. All of them are below its own prefix."""
+    """Counts a namespace's requests with `count`, and holds its usage stores, which are all below `PREFIX`."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class NamespaceUsage:
     async def erase(self) -> None:
         """Delete all stored usage data of the namespace, and record when."""
         with self._view.transaction() as tx:
-            tx.put(_ERASED_KEY, b"%d" % self._now())
+            tx.put(_ERASE_TIME_KEY, b"%d" % self._now())
         await tx.commit()
         for prefix in _DATA_PREFIXES:
             deleted_count = ERASE_BATCH_KEYS
@@ -119,4 +119,4 @@ class NamespaceUsage:
 
     def get_erase_time(self) -> int:
         """Return when the usage data was last erased, or 0."""
-        return int(self._view.get(_ERASED_KEY) or 0)
+        return int(self._view.get(_ERASE_TIME_KEY) or 0)

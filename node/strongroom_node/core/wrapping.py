@@ -48,7 +48,7 @@ SIGNING_KEY_PATH: Final = "wrapping-key"
 _COORDINATE_BYTES: Final = 66
 _JWT_HEADER: Final = base64.urlsafe_b64encode(b'{"alg":"ES512","typ":"JWT"}').rstrip(b"=").decode()
 _JWT_CHARACTERS_MAX: Final = 4096
-_NOT_BEFORE_SECONDS: Final = 5
+_CLOCK_SKEW_SECONDS: Final = 5
 
 
 class WrapRecord(msgspec.Struct, frozen=True):
@@ -93,8 +93,8 @@ class ResponseWrapper:
         """Create one namespace's wrapper.
 
         `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it.
-        `find_home_wrapper` returns the wrapper of a token's namespace, or None if that is this one: the token is its
-        holder's credential, and can be unwrapped from any namespace.
+        `find_home_wrapper` returns the wrapper of a token's namespace, or None for a token of this namespace. A
+        wrapping token is its holder's credential, so it can be unwrapped from any namespace.
         """
         self._find_home_wrapper = find_home_wrapper
         self._tokens = tokens
@@ -104,7 +104,7 @@ class ResponseWrapper:
         self._key_view = key_view
 
     def build_rotation_records(self) -> dict[str, None]:
-        """Return the records to delete with an old root key. The next JWT then generates a new signing key."""
+        """Return the records to delete when the root key changes. A new signing key is generated for the next JWT."""
         return {self._key_view.prefix + SIGNING_KEY_PATH: None}
 
     # --- before a request is authenticated
@@ -279,7 +279,7 @@ class ResponseWrapper:
             "exp": int(entry.expire_time),
             "iat": issued_at,
             "jti": token,
-            "nbf": issued_at - _NOT_BEFORE_SECONDS,
+            "nbf": issued_at - _CLOCK_SKEW_SECONDS,
             "type": "wrapping",
         }
         message = f"{_JWT_HEADER}.{_encode_base64url(msgspec.json.encode(claims))}"

@@ -12,7 +12,7 @@ _SEQUENCE_DIGITS: Final = 12
 
 
 class PluginInfo(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The mount that emitted an event, under Vault's field names. `version` is the option of a KV mount."""
+    """The mount that emitted an event, under Vault's field names. `version` is a KV mount's `version` option."""
 
     mount_class: str
     mount_accessor: str

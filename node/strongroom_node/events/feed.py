@@ -36,7 +36,7 @@ class CachedEvent:
 
 
 class EventFeed:
-    """Serves the subscriptions of the core process while `run` runs. Each has a log position instead of a queue."""
+    """Serves the core process's subscriptions while `run` runs. A subscription has a log position, and no queue."""
 
     def __init__(self, log: EventLog, get_cluster_id: Callable[[], str]) -> None:
         self.log = log
@@ -46,7 +46,7 @@ class EventFeed:
         self.tick_count = 0
         self._termination_reason = SEALED
         self._start_recording: Callable[[], Awaitable[None]] | None = None
-        """None while subscriptions are rejected."""
+        """The callback that was passed to `run`; None while subscriptions are rejected."""
         self._next_event_by_position: OrderedDict[str, CachedEvent] = OrderedDict()
         self._waiters: set[asyncio.Future[float]] = set()
         self._idle_waiters: dict[asyncio.Future[float], TimeSliceRequest] = {}
@@ -80,7 +80,7 @@ class EventFeed:
 
         Raises SubscriptionTerminated if the subscriptions of `generation` have been terminated.
         """
-        self._require_generation(generation)
+        self._require_not_terminated(generation)
         waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         request = TimeSliceRequest(waiter, position, tenant, previous_slice_seconds)
         if position == self.log.get_position():
@@ -90,19 +90,19 @@ class EventFeed:
             self._wakeup.set()
         self._waiters.add(waiter)
         try:
-            seconds = await waiter
+            slice_seconds = await waiter
         finally:
             self._waiters.remove(waiter)
             self._idle_waiters.pop(waiter, None)
-        self._require_generation(generation)
-        return seconds
+        self._require_not_terminated(generation)
+        return slice_seconds
 
-    def _require_generation(self, generation: int) -> None:
+    def _require_not_terminated(self, generation: int) -> None:
         if generation != self.generation or self._start_recording is None:
             raise SubscriptionTerminated(self._termination_reason)
 
     def notify_write(self, _index: int) -> None:
-        """Wake the loop and the log's consumers. Called after every batch, so it must be very cheap."""
+        """Wake `run` and the event log's consumers. Called after every applied batch, so it must be very cheap."""
         self.log.notify_write()
         if self._waiters:
             self._wakeup.set()
@@ -144,12 +144,12 @@ class EventFeed:
                 if self._waiters and get_node_state().is_read_unavailable:
                     self.terminate_all(NO_QUORUM)
                 elif self._idle_waiters:
-                    self._queue_idle(is_tick=is_tick)
+                    self._queue_idle_subscriptions(is_tick=is_tick)
                 self._slices.grant_slices(iteration_seconds)
         finally:
             self.close()
 
-    def _queue_idle(self, *, is_tick: bool) -> None:
+    def _queue_idle_subscriptions(self, *, is_tick: bool) -> None:
         """Queue the idle subscriptions that have new events, or all of them at a tick."""
         position = self.log.get_position()
         if is_tick or position != self._last_seen_position:

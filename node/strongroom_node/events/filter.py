@@ -21,7 +21,10 @@ DEPTH_MAX: Final = 16
 
 REGEXES_MAX: Final = 4
 REGEX_INSTRUCTIONS_MAX: Final = 256
-"""At worst, RE2 runs each instruction for each byte in about 10 ns: 1 ms for a path of 400 bytes."""
+"""Maximum size of a compiled regular expression.
+
+At worst, RE2 runs each instruction for each byte in about 10 ns: 1 ms for a path of 400 bytes.
+"""
 
 _REGEX_BYTES_MAX: Final = 64 << 10
 

@@ -27,7 +27,7 @@ WINDOW_EVENTS: Final = 1 << 16
 """Slots of the ring: two minutes of 500 writes per second, in about 25 MB."""
 
 _EVENTS_FORMAT: Final = 4
-"""An older node that became active would write without recording events."""
+"""The storage format that events require. An older node that became active would write without recording events."""
 
 _HEAD: Final = "head"
 _RING: Final = "ring/"
@@ -35,7 +35,7 @@ _DELETE_BATCH_SIZE: Final = 1024
 
 
 class EventsLost(Exception):
-    """The events after a position are unknown: the ring has overwritten it, or it is from a diverged log."""
+    """The events after a position are unknown: the position was overwritten in the ring, or is from a diverged log."""
 
 
 class LoggedEvent(NamedTuple):
@@ -135,14 +135,14 @@ class EventLog:
         return LoggedEvent(decode_event(stored), self.view.index_of(key))
 
     async def wait_for_change(self, position: str) -> None:
-        """Wait until `get_position` returns something else. Only the core process is notified of writes."""
+        """Wait until the latest position differs from `position`. Only the core process is notified of writes."""
         while self.get_position() == position:
             if self._write_waiter is None:
                 self._write_waiter = asyncio.get_running_loop().create_future()
             await asyncio.shield(self._write_waiter)
 
     def notify_write(self) -> None:
-        """Wake the tasks in `wait_for_change`. Called after every batch, so it must be very cheap."""
+        """Wake the tasks in `wait_for_change`. Called after every applied batch, so it must be very cheap."""
         if self._write_waiter is not None:
             self._write_waiter.set_result(None)
             self._write_waiter = None

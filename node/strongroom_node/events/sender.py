@@ -28,7 +28,7 @@ class ScopedEventSender:
 
     @property
     def is_enabled(self) -> bool:
-        """Return False if events are certainly discarded."""
+        """Return whether events may be recorded. False means that recording is certainly off."""
         return self._log.may_be_recording
 
     def emit(self, tx: Transaction, event_type: str, metadata: Mapping[str, Any]) -> None:

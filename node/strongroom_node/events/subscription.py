@@ -19,16 +19,16 @@ from strongroom_storage.errors import StorageError
 PING_TICKS: Final = 15
 """Ticks between pings, which carry the position. Load balancers time out after about 30 s."""
 
-RETRY_LATER: Final = 1013
-ACCESS_DENIED: Final = 4403
-EVENTS_LOST: Final = 4410
-"""The close codes. The application-defined ones are 4000 plus the corresponding HTTP status."""
+CLOSE_RETRY_LATER: Final = 1013
+CLOSE_ACCESS_DENIED: Final = 4403
+CLOSE_EVENTS_LOST: Final = 4410
+"""The WebSocket close codes. The application-defined ones are 4000 plus the corresponding HTTP status."""
 
 LOST_MESSAGE: Final = "the events after this position are not available; subscribe again, then read the current state"
 
 
 class SubscriberAccess(Protocol):
-    """A caller's current permissions. Both checks raise PolicyNotCompiled until `compile_policies` has run."""
+    """A caller's current permissions. `authorize` and its predicate may raise PolicyNotCompiled."""
 
     def authorize(self) -> Callable[[Event], bool]:
         """Return a predicate for the events that the caller may see. It is valid until the next await.
@@ -37,11 +37,11 @@ class SubscriberAccess(Protocol):
         """
 
     async def compile_policies(self, event: Event | None) -> None:
-        """Compile the policies that authorize the subscription and, if one is given, the event."""
+        """After PolicyNotCompiled, compile the policies for the subscription and, if one is given, the event."""
 
 
 class Subscription:
-    """Implements `ChunkedBody`. `reserve` holds a slot while the stream runs, or raises TooManyRequests."""
+    """Implements `ChunkedBody`. `reserve` reserves a subscription slot for the stream, or raises TooManyRequests."""
 
     def __init__(
         self,
@@ -72,23 +72,23 @@ class Subscription:
         yield b""
         try:
             while True:
-                seconds = await self._feed.wait_for_slice(
+                slice_seconds = await self._feed.wait_for_slice(
                     self._position, self._generation, self._tenant, self._previous_slice_seconds
                 )
-                yield await self._run_slice(seconds)
+                yield await self._run_slice(slice_seconds)
         except EventsLost:
-            code, reason = EVENTS_LOST, LOST_MESSAGE
+            code, reason = CLOSE_EVENTS_LOST, LOST_MESSAGE
         except PermissionDenied:
             code, reason = (
-                ACCESS_DENIED,
+                CLOSE_ACCESS_DENIED,
                 "permission denied: the token has expired, was revoked, or may no longer subscribe",
             )
         except NamespaceLocked:
-            code, reason = RETRY_LATER, LOCKED
+            code, reason = CLOSE_RETRY_LATER, LOCKED
         except SubscriptionTerminated as error:
-            code, reason = RETRY_LATER, str(error)
+            code, reason = CLOSE_RETRY_LATER, str(error)
         except (RequestError, StorageError):
-            code, reason = RETRY_LATER, STATE_UNREADABLE
+            code, reason = CLOSE_RETRY_LATER, STATE_UNREADABLE
         yield encode_ping_frame(self._position.encode()) + encode_close_frame(code, reason)
 
     def close(self) -> None:

@@ -6,13 +6,13 @@ from typing import Final, NamedTuple
 
 BUDGET_SECONDS_MIN: Final = 0.002
 BUDGET_SECONDS_MAX: Final = 0.01
-"""The time of all slices in one iteration of the event loop, for which other requests have to wait."""
+"""Limits of the budget: the total time of the slices in one event loop iteration, during which other requests wait."""
 
 ITERATION_SHARE: Final = 1 / 3
-"""Within those limits, the budget is this share of the previous iteration. A fixed one would lag behind writers."""
+"""The budget as a share of the previous iteration's duration. With a fixed budget, events would lag behind writes."""
 
 SLICE_SECONDS_MIN: Final = 0.00025
-"""In shorter slices, most of the time would go to looking up the token and writing to the socket."""
+"""The shortest slice. A shorter one would mostly be spent on looking up the token and writing to the socket."""
 
 
 class TimeSliceRequest(NamedTuple):
@@ -22,7 +22,7 @@ class TimeSliceRequest(NamedTuple):
     position: str
     tenant: str
     previous_slice_seconds: float
-    """One event can take longer than a whole slice, because the caller chooses the filter."""
+    """How long the previous slice really took. One event can overrun a slice, because the caller chooses the filter."""
 
 
 class TimeSliceQueue:

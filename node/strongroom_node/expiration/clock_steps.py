@@ -14,7 +14,7 @@ from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_storage.view import StorageView
 
 STEP_SECONDS_MIN: Final = 30.0
-"""A smaller difference between two clocks is not corrected, and delays scheduled work by that much."""
+"""The smallest clock difference that is corrected. A smaller difference delays scheduled work by that much."""
 
 
 def encode_write_time(now: float) -> bytes:

@@ -30,7 +30,7 @@ IN_STORE: Final = PendingCreation()
 INTENT_LOST_MESSAGE: Final = "creating the credentials timed out, or they were revoked concurrently; retry the request"
 
 
-def require_owner(request: Request) -> TokenEntry:
+def require_owning_token(request: Request) -> TokenEntry:
     """Return the token that will own the lease. Raises PermissionDenied or BadRequest if it cannot own one."""
     if request.auth is None:
         raise PermissionDenied
@@ -45,7 +45,7 @@ def require_owner(request: Request) -> TokenEntry:
 
 def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: float) -> tuple[Lease, list[str]]:
     """Compute a secret's lease and the warnings for the caller. `limits` are the mount's."""
-    owner = require_owner(request)
+    owner = require_owning_token(request)
     mount = request.mount
     if mount is None:
         raise Internal("cannot create a lease for a request without a mount")
@@ -145,7 +145,7 @@ class LeaseIntent:
         require_live: Callable[[], object],
         due_seconds: float,
     ) -> None:
-        """Create the intent without storing it. `engine_view` is the engine's view."""
+        """Create the intent without storing it. `write` callbacks get a transaction on `engine_view`."""
         self._intents = intents
         self._index = intents.index
         self._lease = lease

@@ -19,7 +19,7 @@ FOREGROUND_DELAY_FACTOR: Final = 0.0
 async def iter_key_pages(
     view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR
 ) -> AsyncIterator[list[str]]:
-    """Yield the keys below a path in sorted pages. `delay_factor` is the background or foreground factor."""
+    """Yield the keys below a path in sorted pages. The delay after a page is `delay_factor` times its duration."""
     after = ""
     while True:
         started_at = time.perf_counter()

@@ -178,7 +178,7 @@ class LeaseStore:
             await self.revoker.delete_revoked([lease_id], force=True)
 
     async def schedule_revocation(self, *lease_ids: str) -> None:
-        """Make leases due immediately, for the worker to revoke. Tokens are revoked before this returns."""
+        """Make leases due immediately, for the expiration worker to revoke. Tokens are revoked before this returns."""
         tokens = []
 
         def expire(tx: Transaction, lease_id: str) -> None:

@@ -17,7 +17,10 @@ UNKNOWN_ID: Final = "unknown"
 HOUR_SECONDS: Final = 3600.0
 
 GUEST_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
-"""A tenant must not learn an ancestor's roles or policies, whose names would also mean something else to it."""
+"""The origin that is reported for a guest's token, in place of the result of `describe_origin`.
+
+A tenant must not learn an ancestor's roles or policies, whose names would also mean something else in its namespace.
+"""
 
 _TOKEN_MOUNT_PATH: Final = "auth/token/"
 _ROLE_KEYS: Final = ("role_name", "role", "cert_name")
@@ -45,7 +48,7 @@ class Owner(NamedTuple):
 def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
     """Return the entity ID, creation path, role and label of a token.
 
-    Callers of the token store choose their metadata freely, so a role in there is not trusted.
+    Callers of the token store choose their metadata freely, so a role in the metadata of such a token is not trusted.
     """
     if entry.type == "shadow":
         return GUEST_ORIGIN

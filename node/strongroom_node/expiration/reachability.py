@@ -24,7 +24,7 @@ class Reachability:
         return self.retry_delay_seconds > 0
 
     def is_probe_due(self, now: float) -> bool:
-        """Return whether the retry delay has passed. A probe too far ahead means that the clock stepped back."""
+        """Return whether the retry delay has passed. A probe is also due after the clock has stepped back."""
         return not now < self.probe_at <= now + PROBE_BACKOFF.max_seconds
 
     def record_reachable(self) -> None:

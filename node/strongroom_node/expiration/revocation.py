@@ -29,7 +29,7 @@ The secret may be gone by then, and its lease would otherwise remain until it ex
 """
 
 HELD_RETRY_SECONDS: Final = 3600.0
-"""A held lease becomes due again after this time, whatever the state of its system.
+"""The delay after which a held lease becomes due again, whatever the state of its system.
 
 A node of the first release does not know about held leases, and may be active during an upgrade.
 """
@@ -137,7 +137,8 @@ class LeaseRevoker:
     ) -> list[Lease]:
         """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
 
-        Leases that were not due are scheduled soon, in case this node stops; `old_leases` receives their old versions.
+        Leases that are due later are rescheduled to `UNFINISHED_RETRY_SECONDS` from now, in case this node stops.
+        `old_leases` receives their previous versions.
         """
         retry_at = self._now() + UNFINISHED_RETRY_SECONDS
         claimed_leases: list[Lease] = []
@@ -160,7 +161,10 @@ class LeaseRevoker:
         return claimed_leases
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
-        """Wait even for intents that were claimed earlier: the node that claimed them may have stopped since."""
+        """Wait until nothing can still be creating the secrets of the intents among the leases.
+
+        This includes intents that were claimed earlier: the node that claimed them may have stopped since.
+        """
         wait_seconds = max((lease.intent.wait_seconds for lease in leases if lease.intent is not None), default=0.0)
         if wait_seconds:
             await self._sleep(wait_seconds)

@@ -10,10 +10,10 @@ from strongroom_node.lease_index.lease import Lease
 
 RETRY_BACKOFF: Final = Backoff(10.0, 3600.0)
 ATTEMPTS_MAX: Final = 6
-"""As in Vault: attempts are 10, 20, 40, 80 and 160 seconds apart, and then the lease is irrevocable."""
+"""Failed attempts after which a lease is irrevocable. As in Vault, they are 10, 20, 40, 80 and 160 seconds apart."""
 
 IRREVOCABLE_RETRY_SECONDS: Final = 86400.0
-"""An irrevocable lease is still retried once a day, in case the cause has been fixed."""
+"""The retry interval of an irrevocable lease. The cause of the failure may have been fixed meanwhile."""
 
 BATCH_SIZE_MAX: Final = 64
 """Maximum concurrent revocations for one system.
@@ -61,7 +61,7 @@ class SystemQueue(Reachability):
     cursor: str = ""
     """The last held lease that was loaded from the store.
 
-    Each probe of an unreachable system uses the next one, in case one particular lease always times out.
+    Each probe of an unreachable system uses the next held lease, in case one particular lease always times out.
     """
 
     @property
@@ -76,7 +76,7 @@ class SystemQueue(Reachability):
         return 1 if self.is_probe_due(now) else 0
 
     def take_batch(self, now: float) -> list[Lease]:
-        """Dequeue the next batch: leases of one kind, with intents kept separate because only they must wait."""
+        """Dequeue the next batch: leases of one kind. Intents get their own batch, because only they must wait."""
         batch: list[Lease] = []
         for lease in self.queued.values():
             if len(batch) == self.get_batch_size(now):

@@ -32,7 +32,7 @@ LOG_INTERVAL_SECONDS: Final = 60.0
 """The minimum interval between log messages about one system that is unreachable or has a backlog."""
 
 LAG_SECONDS_MAX: Final = 30.0
-"""Revoking a lease later than this after its expiry logs a warning. A failover delays it by a few seconds only."""
+"""The delay between expiry and revocation above which a warning is logged. A failover adds only a few seconds."""
 
 _log = structlog.get_logger("expiration")
 
@@ -143,7 +143,7 @@ class RevocationQueues:
                 finally:
                     self._queued_ids.difference_update(lease.id for lease in batch)
                 if not results:
-                    break  # all have just changed; the next scan finds those still due
+                    break  # all leases of the batch have just changed; the next scan finds those still due
                 await self._record_results(queue, batch, results)
                 self._batch_finished.set()
         except StorageError as error:
@@ -166,7 +166,7 @@ class RevocationQueues:
     async def _wait_for_intents(self, intents: list[Lease]) -> None:
         """Wait for intents outside the queue; they stay due, and the next scan queues them again.
 
-        Each crash leaves some. In the queue, each of them would stall all leases of its system for `wait_seconds`.
+        Each crash leaves some intents. In the queue, each would block all leases of its system for `wait_seconds`.
         """
         try:
             self._waited_intent_ids.update(lease.id for lease in await self._revoker.claim_intents(intents))
@@ -178,7 +178,7 @@ class RevocationQueues:
             self._index.evict_cached(intents)
 
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
-        """Load held leases from the store into the queue. An unreadable lease is left to its entry in the due index."""
+        """Load held leases from the store into the queue. An unreadable lease is handled through the due index."""
         limit = queue.get_batch_size(self._now())
         prefix, view = f"held/{key}", self._index.view
         names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)

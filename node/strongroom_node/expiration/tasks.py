@@ -41,7 +41,10 @@ The previous active node may still be finishing a change that it started. See `s
 """
 
 HOLD_RECHECK_SECONDS: Final = 60.0
-"""How often a namespace with paused work is visited on hold. It bounds the delay if an activation is interrupted."""
+"""The interval between visits of a namespace with paused work while the cluster is on hold.
+
+It bounds the delay of that work if the cluster's activation is interrupted.
+"""
 
 RunTask = Callable[[str, str, str], Awaitable[float | None]]
 """Runs a task, given its mount accessor, kind and name. Returns its next due time, or None."""
@@ -82,7 +85,7 @@ class TaskStore:
         self._index.notify_due(task.at)
 
     def notify_if_scheduled(self, key: str) -> None:
-        """Notify the worker of a task's due time again."""
+        """Notify the expiration worker of a task's due time again."""
         if (task := self.get(key)) is not None:
             self._index.notify_due(task.at)
 
@@ -115,25 +118,25 @@ class TaskRunner:
             self._active_since = self._monotonic() if since is None else since
             self._clock_steps.reset()
 
-    def _find_delay_end(self) -> float:
+    def _find_failover_delay_end(self) -> float:
         """Return when the failover delay ends by the current wall clock, or 0 if it has ended."""
-        seconds = self._active_since + FAILOVER_DELAY_SECONDS - self._monotonic()
-        return self._now() + seconds if seconds > 0 else 0.0
+        remaining_seconds = self._active_since + FAILOVER_DELAY_SECONDS - self._monotonic()
+        return self._now() + remaining_seconds if remaining_seconds > 0 else 0.0
 
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, as the transaction sees it; infinity if there is none."""
         first_keys = tx.at(self._tasks.view).walk("when", limit=1)
-        earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_delay_end()
+        earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_failover_delay_end()
         return max(earliest_start, parse_due_key(first_keys[0])[0]) if first_keys else math.inf
 
     async def start_due_tasks(self) -> float | None:
-        """Start the due tasks, and return the next due time, or None. On hold, all tasks stay due."""
+        """Start the due tasks, and return the next due time, or None. While the cluster is on hold, none start."""
         if self._is_on_hold():
             return None
         if self._clock_steps.needs_correction():
             await self._correct_due_times()
             self._clock_steps.mark_corrected()
-        if delay_end := self._find_delay_end():
+        if delay_end := self._find_failover_delay_end():
             return delay_end
         with self._tasks.view.transaction() as tx:
             has_unapplied = bool(tx.unapplied("when"))

@@ -24,8 +24,8 @@ from strongroom_storage.transaction import Transaction
 BATCH_SIZE: Final = 8
 """Index entries per page. The worker yields to requests after each page, usually within half a millisecond."""
 
-ROUND_INTERVAL_SECONDS: Final = 0.2
-"""Minimum interval between rounds, so that nearby expiries share a commit. Expiry is still enforced immediately."""
+SCAN_INTERVAL_SECONDS_MIN: Final = 0.2
+"""Minimum interval between scans, so that nearby expiries share a commit. Expiry is still enforced immediately."""
 
 BUSY_SCAN_INTERVAL_SECONDS: Final = 1.0
 """The interval between scans of `run_until_idle` while it waits for external systems."""
@@ -39,7 +39,7 @@ _log = structlog.get_logger("expiration")
 
 
 class ExpirationWorker:
-    """Runs the revocation rounds on the active node. `now` returns Unix seconds."""
+    """Scans for due leases, tokens and tasks on the active node. `now` returns Unix seconds."""
 
     def __init__(
         self,
@@ -63,13 +63,13 @@ class ExpirationWorker:
         self._earliest_due = float("inf")
         self._pending_tidies: dict[str, None] = {}
         self.wake = schedule_expiration or self._wake.set
-        """Starts a round."""
+        """Triggers a scan."""
 
     async def run(self) -> None:
-        """Run until canceled. After a storage error, the round is retried a second later."""
+        """Run until canceled. After a storage error, the scan is retried a second later."""
         self._index.set_listener(self._on_entry_added)
         self.on_became_active()
-        has_retried = False
+        has_retried_irrevocable = False
         try:
             while True:
                 started_at = time.monotonic()
@@ -78,17 +78,17 @@ class ExpirationWorker:
                 if self._earliest_due <= self._now():
                     self._earliest_due = float("inf")
                 try:
-                    if not has_retried:
-                        # The first release abandoned such leases permanently, often because of an outage.
+                    if not has_retried_irrevocable:
+                        # The first release never retried irrevocable leases, which outages often caused.
                         await self._index.retry_irrevocable_leases(lambda lease: not lease.due, self._now())
-                        has_retried = True
+                        has_retried_irrevocable = True
                     next_due_time = await self.scan_due()
                     await self._run_pending_tidies()
                 except StorageError as error:
                     _log.warning("lease expiration failed; retrying", error=type(error).__name__)
                     next_due_time = self._now() + 1.0
                 await self._sleep_until_due(next_due_time)
-                await asyncio.sleep(max(0.0, started_at + ROUND_INTERVAL_SECONDS - time.monotonic()))
+                await asyncio.sleep(max(0.0, started_at + SCAN_INTERVAL_SECONDS_MIN - time.monotonic()))
         finally:
             self._index.set_listener(None)
             await self.stop()
@@ -98,14 +98,14 @@ class ExpirationWorker:
 
         Namespaces other than root use this instead of `run`, and are closed in between.
         """
-        is_busy, rounds = True, 0
+        is_busy, scan_count = True, 0
         try:
             while is_busy or self._pending_tidies:
-                if rounds > 1:  # the second round usually only confirms that nothing is left
-                    await asyncio.sleep(ROUND_INTERVAL_SECONDS)
+                if scan_count > 1:  # the second scan usually only confirms that nothing is left
+                    await asyncio.sleep(SCAN_INTERVAL_SECONDS_MIN)
                 await self.scan_due(with_tasks=with_tasks)
                 await self._run_pending_tidies()
-                is_busy, rounds = True, rounds + 1
+                is_busy, scan_count = True, scan_count + 1
                 with suppress(TimeoutError):
                     async with asyncio.timeout(BUSY_SCAN_INTERVAL_SECONDS):
                         is_busy = await self.revocation_queues.running.join() or await self._tasks.running.join()

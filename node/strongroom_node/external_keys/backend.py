@@ -21,13 +21,13 @@ from strongroom_node.sdk.external_keys import ExternalKeyReplaced, ExternalPubli
 from strongroom_node.sdk.system import SystemView
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
-"""Covers a login and one operation. A smart card needs a few seconds, and a KMS some milliseconds."""
+"""The timeout for a login and one operation. A smart card needs a few seconds, and a KMS some milliseconds."""
 
 QUEUE_TIMEOUT_SECONDS: Final = 10.0
 """How long a call may be queued. With the call itself, this is well within a client's usual timeout of 60 s."""
 
-INLINE_BYTES_MAX: Final = 64 << 10
-"""Longer data is hashed in a thread. Hashing this much takes less time than the switch to a thread."""
+INLINE_HASH_BYTES_MAX: Final = 64 << 10
+"""The most data that is hashed on the event loop, which takes less time than switching to a thread."""
 
 
 class KeyBackend:
@@ -58,7 +58,7 @@ class KeyBackend:
         self, values: dict[str, Any], public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme
     ) -> bytes:
         """Return a signature that `public_key` has verified. Raises ExternalKeyReplaced."""
-        if len(data) <= INLINE_BYTES_MAX:
+        if len(data) <= INLINE_HASH_BYTES_MAX:
             signing_input = build_signing_input(public_key, data, scheme)
         else:
             signing_input = await self._system.run_blocking(build_signing_input, public_key, data, scheme)

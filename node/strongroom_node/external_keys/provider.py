@@ -59,9 +59,9 @@ class Provider:
     config_fields: Mapping[str, Field]
     key_fields: Mapping[str, Field]
     create_client: Callable[[Settings, ProviderContext], KeyClient]
-    """Runs in a thread, and calls no HSM. Raises BadRequest for invalid settings."""
+    """Creates a client without calling the HSM. It runs in a thread. Raises BadRequest for invalid settings."""
     concurrent_calls_max: int = 32
-    """For each configuration and process. At 20 ms a call, this exceeds the default quota of every cloud."""
+    """Concurrent calls per configuration and process. At 20 ms a call, 32 exceed the default quota of every cloud."""
 
 
 def parse_settings(fields: Mapping[str, Field], values: dict[str, Any]) -> Settings:
@@ -77,7 +77,7 @@ def parse_settings(fields: Mapping[str, Field], values: dict[str, Any]) -> Setti
 
 @contextmanager
 def translate_client_errors() -> Iterator[None]:
-    """Translate the errors of the clients that providers share with the seals into those of `KeyClient`."""
+    """Translate seal and cloud errors into those of `KeyClient`. Providers reuse the clients of the seals."""
     try:
         yield
     except SealUnavailable as error:

@@ -27,12 +27,12 @@ class KeyMapping(msgspec.Struct, frozen=True, kw_only=True):
 
     values: dict[str, Any]
     grants: dict[str, str] = {}
-    """The UUID of each mount, by its path. Both must match, or a later mount at the path would inherit a CA's key."""
+    """Each mount's UUID by its path. Without the UUID, a later mount at the same path would inherit a CA's key."""
 
 
 CONFIGS: Final = Records("configs/", ProviderConfig)
 KEYS: Final = Records("keys/", KeyMapping)
-"""Stored under `CONFIG/KEY`."""
+"""The key mappings, each stored under `<config name>/<key name>`."""
 
 
 def parse_reference(reference: str) -> tuple[str, str]:

@@ -55,7 +55,7 @@ class ExternalKeyService:
         return await create_client(provider, config.values, context)
 
     async def open_backend(self, name: str, system: SystemView) -> "KeyBackend":
-        """Return the backend of a configuration. Any write of the configuration replaces it."""
+        """Return the backend of a configuration. Any write of the configuration replaces the backend."""
         config = CONFIGS.get(self.view, name)
         if config is None:
             raise BadRequest(f'config "{name}" does not exist')
@@ -65,12 +65,12 @@ class ExternalKeyService:
                 provider = await load_provider(config.plugin)
                 client = await self.create_client(config, system)
             except BadRequest as error:
-                # It was valid where it was written, so this node lacks something, such as a library.
+                # The configuration was valid on the node that stored it, so this node lacks something, like a library.
                 with self._get_connection(PREFIX + name).track_call("login"):
                     raise SystemRejected(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
             from strongroom_node.external_keys.backend import KeyBackend  # noqa: PLC0415 -- loaded by now
 
-            # Concurrent callers must share one limit. The client that is dropped here has no connection yet.
+            # Concurrent callers must share one backend and its call limit. A surplus client has no connection yet.
             if name not in self._backends or self._backends[name][0] != version:
                 self.close_backend(name)
                 get_connection = partial(self._get_connection, PREFIX + name)
@@ -117,23 +117,23 @@ class MountExternalKeys:
     ) -> bytes:
         """Return a signature that `public_key` has verified."""
         backend, values = await self._open(reference)
-        return self._release_result(reference, await backend.sign(values, public_key, data, scheme))
+        return self._return_if_still_granted(reference, await backend.sign(values, public_key, data, scheme))
 
     async def encrypt(self, reference: str, plaintext: bytes, associated_data: bytes = b"") -> bytes:
         """Encrypt in the HSM."""
         backend, values = await self._open(reference)
-        return self._release_result(reference, await backend.encrypt(values, plaintext, associated_data))
+        return self._return_if_still_granted(reference, await backend.encrypt(values, plaintext, associated_data))
 
     async def decrypt(self, reference: str, ciphertext: bytes, associated_data: bytes = b"") -> bytes:
         """Decrypt in the HSM."""
         backend, values = await self._open(reference)
-        return self._release_result(reference, await backend.decrypt(values, ciphertext, associated_data))
+        return self._return_if_still_granted(reference, await backend.decrypt(values, ciphertext, associated_data))
 
     async def _open(self, reference: str) -> tuple["KeyBackend", dict[str, Any]]:
         key = self._require_key(reference)
         return await self._service.open_backend(parse_reference(reference)[0], self._system), key.values
 
-    def _release_result(self, reference: str, result: bytes) -> bytes:
+    def _return_if_still_granted(self, reference: str, result: bytes) -> bytes:
         """Return a result, unless the grant was removed during the call, which may have taken seconds."""
         self._require_key(reference)
         return result

@@ -20,7 +20,7 @@ class SigningInput:
 
     public_key: ExternalPublicKey
     message: bytes | None
-    """None if the caller has only the digest."""
+    """The whole message, or None if the caller has only the digest."""
     digest: bytes = b""
     hash: hashes.HashAlgorithm | None = None
     pss_salt_bytes: int | None = None

@@ -124,7 +124,7 @@ def _classify(value: object) -> type | None:
 
 
 def _make_comparable(left: Any, right: Any) -> tuple[Any, Any]:
-    """Return two values of one kind. Unlike Go, this compares a secret's number with any other number."""
+    """Return two values of one kind. Unlike Go, this compares a secret's JSON number with any other number."""
     left_kind, right_kind = _classify(left), _classify(right)
     if left_kind is str and right_kind is str:
         return to_bytes(left), to_bytes(right)

@@ -21,7 +21,7 @@ class TemplateError(ValueError):
 
 
 class Excerpt(NamedTuple):
-    """A part of an argument, for a FunctionError. It is shown only if the whole argument may be."""
+    """A part of an argument, for a FunctionError. It is redacted unless the whole argument is a literal."""
 
     argument: object
     part: object

@@ -42,7 +42,7 @@ from strongroom_node.gotemplate.values import (
 
 
 class MissingKey(Enum):
-    """Go's option `missingkey`: what `.name` is if a map has no such key."""
+    """Go's option `missingkey`: the result of `.name` if a map has no such key."""
 
     ZERO = auto()
     """The zero value of the map's elements. Nil prints as `<no value>`, and a field of it is an error."""
@@ -97,7 +97,7 @@ class Evaluator:
         self._latest_missing_value = _NO_MISSING_KEY
         self.missing_values: dict[int, MissingValue] = {}
         """The actions that printed `<no value>`, by their offset in the source."""
-        # Where an error is reported. A failure leaves these as they are, so nothing restores them in `finally`.
+        # The location for error messages. These attributes must survive a failure, so no `finally` restores them.
         self._template_name = ""
         self._node: Node = Text(0, "")
         self._pipeline: Pipeline | None = None

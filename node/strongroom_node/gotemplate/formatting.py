@@ -23,7 +23,7 @@ _WIDTH_MAX: Final = 1_000_000
 """Go's limit for a width or precision."""
 
 _ADDRESS: Final = "0xc000000000"
-"""Replaces the address that Go prints for a channel or a nested pointer."""
+"""A placeholder for the address that Go prints for a channel or a nested pointer."""
 
 _DIRECTIVE: Final = re.compile(
     r"%(?P<flags>[-+# 0]*)(?P<width_index>\[[^\]%]*\])?(?P<width>\*|[0-9]+)?"
@@ -78,7 +78,7 @@ def format_printable(value: object) -> str:
 
 
 def sprint(*values: object) -> str:
-    """Concatenate values, with a space between each two that are not strings."""
+    """Concatenate values, with a space between adjacent values if neither is a string."""
     parts = []
     for index, value in enumerate(values):
         needs_space = index and not isinstance(value, str) and not isinstance(values[index - 1], str)

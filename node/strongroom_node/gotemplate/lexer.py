@@ -82,7 +82,7 @@ _ERRORS_BY_CHARACTER: Final = {
 
 
 class _InvalidToken(Exception):
-    """The arguments are a message and an offset."""
+    """The source has an invalid token. The exception's arguments are a message and an offset."""
 
 
 def tokenize(source: str, syntax: Syntax) -> Iterator[Token]:

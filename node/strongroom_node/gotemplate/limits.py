@@ -13,16 +13,19 @@ OUTPUT_BYTES_MAX: Final = 16 << 20
 """The limit of the output, and of each intermediate value."""
 
 DEPTH_MAX: Final = 100
-"""Nested blocks, parentheses and template calls together; also nested data. It keeps Python's stack below 1,000."""
+"""Maximum nesting of blocks, parentheses and template calls together, and separately of data.
+
+It keeps Python's stack below 1,000 frames.
+"""
 
 STEPS_MAX: Final = 1_000_000
-"""A few seconds of CPU time."""
+"""Maximum steps of one evaluation, which take a few seconds of CPU time."""
 
 BYTES_PER_STEP: Final = 64
-"""Data that functions read or create counts as steps, so one evaluation allocates at most 64 MB."""
+"""Bytes that functions may read or create for the cost of one step, so one evaluation allocates at most 64 MB."""
 
 COPIED_BYTES_PER_STEP: Final = 4096
-"""The lower cost of strings that a shallow function, such as `len`, at most copies and discards."""
+"""Bytes per step for the string arguments of a `shallow` function, such as `len`, which at most copies them."""
 
 _ITEM_BYTES: Final = 16
 """The size of a list item or a map entry, without its text."""
@@ -44,7 +47,7 @@ class Budget:
             raise FunctionError(f"the template takes more than {self._steps_max:,} steps")
 
     def require(self, steps: int) -> None:
-        """Raise FunctionError unless this many steps are left. Nothing is deducted otherwise."""
+        """Raise FunctionError unless this many steps are left. If they are, nothing is deducted."""
         if steps > self._steps_left:
             self.spend(steps)
 

@@ -132,7 +132,7 @@ class _Parser:
             raise self._build_error(f"template: multiple definition of template {quote(name)}", offset)
 
     def _parse_definition(self, name: str, context: str) -> None:
-        """Parse the body of a `define` or `block`, which sees no variable and no `range` around it."""
+        """Parse the body of a `define` or `block`, in which outer variables and an outer `range` are out of scope."""
         outer_state = self._variables, self._new_variables, self._is_in_range
         self._variables, self._new_variables, self._is_in_range = {"$"}, [], False
         with self._nest():

@@ -23,7 +23,7 @@ from strongroom_node.gotemplate.values import (
 )
 
 Function = Callable[..., Any]
-"""A function returns a value of `values.py`, or raises FunctionError."""
+"""A template function. It returns one of the types described in `values.py`, or raises FunctionError."""
 
 ANY: Final = "interface {}"
 _STRING_LIST: Final = "[]string"
@@ -99,7 +99,7 @@ def convert_literal(literal: Literal, go_type: str) -> object:
 def convert_argument(value: Any, go_type: str) -> object:
     """Return a value as an argument of this type. Raises FunctionError.
 
-    Unlike Go, this accepts a secret's number as a string or an integer, and its list of strings as a `[]string`.
+    Unlike Go, this accepts a secret's JSON number as a string or an integer, and its list of strings as a `[]string`.
     """
     if value is None:
         if go_type not in _NIL_VALUES:

@@ -8,7 +8,7 @@ from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.times import LAYOUT_ELEMENT, MONTHS, WEEKDAYS, Time
 
 _LENGTH_MAX: Final = 1024
-"""Far more than any date has. It bounds the number of matches."""
+"""Maximum length of a layout or a timestamp, far more than any date needs. It bounds the number of matches."""
 
 _FRACTION: Final = "(?:[.,](?P<fraction>[0-9]+))?"
 _PATTERNS: Final = {

@@ -35,7 +35,7 @@ class Byte(Unsigned):
 
 
 class Number(str):
-    """A number in a response. It keeps its text at any size and precision."""
+    """A `json.Number` from a server's response. It keeps its text at any size and precision."""
 
     __slots__ = ()
     go_type = "json.Number"
@@ -89,7 +89,7 @@ class AnyMap(dict[Any, Any]):
 
 
 class Nil:
-    """Marks a nil slice, map or pointer. JSON has `null` for it; otherwise a nil slice or map is an empty one."""
+    """Marks a nil slice, map or pointer. It is `null` in JSON; elsewhere a nil slice or map acts as an empty one."""
 
     __slots__ = ()
 
@@ -111,7 +111,7 @@ class NilStringMap(StringMap, Nil):
 
 
 class NilPointer(Nil):
-    """A nil pointer to a struct. Unlike nil itself it has a type, and its fields are errors."""
+    """A nil pointer to a struct. Unlike nil itself it has a type, and selecting a field is an error."""
 
     __slots__ = ("go_type",)
 

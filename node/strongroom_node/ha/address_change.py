@@ -15,7 +15,7 @@ ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
 
 async def has_left_address(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
-    """Return whether a node is gone from its old address or confirms the new one there, as it may serve both.
+    """Return whether a node is unreachable at its old address, or responds there and confirms the new one.
 
     Without this check, anyone with a certificate for the node's ID could redirect the log and the next root key.
     """
@@ -29,7 +29,10 @@ async def has_left_address(connections: PeerConnections, node_id: str, address: 
 async def find_member_at(
     connections: PeerConnections, own_id: str, node_id: str, address: str, members: Mapping[str, str]
 ) -> str:
-    """Return the other member that responds at an address, or "". It may have moved, as when two swap addresses."""
+    """Return the ID of another member that is configured at an address and still responds there, or "".
+
+    A member may have left its configured address, for example when two members swap addresses.
+    """
     for other, member_address in members.items():
         if member_address == address and other != node_id:
             try:

@@ -44,7 +44,7 @@ class Autopilot:
         roster: Roster,
         now: Callable[[], float],
         monotonic: Callable[[], float],
-        update_seconds: float = UPDATE_INTERVAL_SECONDS,
+        update_interval_seconds: float = UPDATE_INTERVAL_SECONDS,
     ) -> None:
         self._view = barrier.view(_PREFIX)
         self._log = log
@@ -52,7 +52,7 @@ class Autopilot:
         self._roster = roster
         self._now = now
         self._monotonic = monotonic
-        self._update_seconds = update_seconds
+        self._update_interval_seconds = update_interval_seconds
         self._health: dict[str, NodeHealth] = {}
 
     def config(self) -> AutopilotConfig:
@@ -75,7 +75,7 @@ class Autopilot:
         self._health = {}
         while True:
             await self._reconcile_members()
-            await asyncio.sleep(self._update_seconds)
+            await asyncio.sleep(self._update_interval_seconds)
 
     def state(self) -> dict[str, Any]:
         """Return the response data of `sys/storage/raft/autopilot/state`."""

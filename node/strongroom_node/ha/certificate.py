@@ -22,7 +22,7 @@ class NodeCertificate:
         self._node_id = node_id
         self._connect = connect
         self._now = now
-        self._index = -1  # log index of the CAs that it was issued with
+        self._ca_index = -1  # log index of the CA record when the certificate was issued
         self._credentials: NodeCredentials | None = None
 
     @property
@@ -32,7 +32,7 @@ class NodeCertificate:
 
     def invalidate(self) -> None:
         """Force the next `renew` to issue a certificate, because the same index may now refer to different CAs."""
-        self._index = -1
+        self._ca_index = -1
 
     def renew(self) -> bool:
         """Issue a certificate if renewal is due or the CAs have changed, and return whether one was issued.
@@ -42,7 +42,7 @@ class NodeCertificate:
         index = self._ca_store.index
         if (
             self._credentials is not None
-            and index == self._index
+            and index == self._ca_index
             and not is_renewal_due(self._credentials, self._now())
         ):
             return False
@@ -50,5 +50,5 @@ class NodeCertificate:
         if credentials is None:
             return False
         self._connect(credentials)
-        self._credentials, self._index = credentials, index
+        self._credentials, self._ca_index = credentials, index
         return True

@@ -33,7 +33,7 @@ ECHO_INTERVAL_SECONDS: Final = 2.0
 
 REMOVED_MESSAGE: Final = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
 REMOVAL_GRACE_SECONDS: Final = 0.5
-"""How long a node that is missing from its configuration waits for a leader with a newer one."""
+"""How long a node that its Raft configuration does not list waits for a newer configuration before it seals."""
 
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-voter node to apply its journal and become active."""
@@ -101,7 +101,7 @@ class RaftCluster(ClusterComponents):
     # --- lifecycle
 
     async def bootstrap(self) -> None:
-        """Bootstrap a single-node cluster before initialization. Raises BadRequest if the node is in another one."""
+        """Bootstrap a single-node cluster before initialization. Raises BadRequest if this node has peers."""
         log = self.log
         if log.members.addresses and set(log.members.addresses) != {self.node_info.node_id}:
             raise BadRequest("this node is already a member of a cluster")

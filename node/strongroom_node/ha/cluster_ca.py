@@ -23,7 +23,7 @@ _log = structlog.get_logger("core.ha")
 
 ROTATION_INTERVAL_SECONDS: Final = 365 * 86_400.0
 TRUST_DELAY_SECONDS: Final = 86_400.0
-"""Members of the first release do not report trust. They are assumed to trust a new CA after this generous delay."""
+"""The delay after which members of the first release, which do not report trust, are assumed to trust a new CA."""
 
 _PREFIX: Final = "core/raft/"
 _PATH: Final = "authorities"

@@ -36,7 +36,7 @@ OUTCOME: Final = {KIND: "drill"}
 
 PROBE_INTERVAL_SECONDS: Final = 0.25
 PROBE_TIMEOUT_SECONDS: Final = 2.0
-"""A frozen standby is noticed after this time, a dead or sealed one at the next probe."""
+"""Timeout of one probe, after which a hung standby is noticed. A dead or sealed one fails the probe at once."""
 
 RETRY_INTERVAL_SECONDS: Final = 0.1
 EXPIRY_POLL_SECONDS: Final = 1.0

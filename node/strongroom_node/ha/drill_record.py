@@ -14,12 +14,12 @@ WARMUP_SECONDS: Final = 2.0
 """Delay between the request and the fault: the response must reach the caller, who then starts its load."""
 
 COOLDOWN_SECONDS: Final = 60.0
-"""Minimum time between the planned end of a drill and the next one. The temporary mount expires with it."""
+"""Minimum time between the planned end of a drill and the next one. The temporary mount is then removed."""
 
 SILENCE_SECONDS_MIN: Final = 1
 SILENCE_SECONDS_MAX: Final = 30
 SILENCE_SECONDS_DEFAULT: Final = 5
-"""Longer than the lease of a database storage (3 s), so that the default causes a failover on every storage."""
+"""Default length of a silence. It exceeds a database storage's leader lease (3 s), so every storage fails over."""
 
 DrillKind = Literal["step-down", "silence"]
 DrillState = Literal["running", "completed", "aborted"]

@@ -46,7 +46,7 @@ _NEEDS_ACTIVE_NODE: Final = frozenset({Where.DEFAULT, Where.ACTIVE})
 _LOCAL: Final = Where.LOCAL
 _RETRY_SECONDS: Final = 0.05
 _NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
-_TRUE: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
+_TRUE_HEADER_VALUES: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _NO_FORWARDING: Final = "X-Vault-No-Request-Forwarding"
 _FORWARD: Final = "X-Vault-Forward"
 
@@ -64,7 +64,7 @@ REDIRECT_FIELD: Final = "redirect"
 ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
 RequestRunner = Callable[[Request], Awaitable[Response | None]]
 ForeignIndexWaiter = Callable[[ForeignIndex, Callable[[], Awaitable[int]]], Awaitable[None]]
-"""Waits until this node has a write of another site. It receives the function that obtains a read index."""
+"""Waits until this node has applied another site's write. The second argument obtains a read index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,11 +74,11 @@ class GatewayHooks:
     run: RequestRunner
     """Handles a request on this node."""
     select_node: Callable[[Request], Where]
-    """Returns the routing that a request's path declares."""
+    """Returns which node must handle a request, as its path declares."""
     is_replayable: Callable[[Request], bool]
     """Returns whether a request's response can be rebuilt from what it has written to the log."""
     cluster_id: Callable[[], str]
-    """Returns an empty string if the ID is unknown."""
+    """Returns the cluster's ID, or an empty string if it is unknown."""
     wait_for_foreign_index: ForeignIndexWaiter
     require_forwardable: Callable[[Request], None] | None = None
     """Raises RequestError for a request that an older active node would misread."""
@@ -186,7 +186,7 @@ class Gateway:
 
     def may_forward(self, request: Request) -> bool:
         """Return whether the client allows request forwarding."""
-        return request.headers.get(_NO_FORWARDING) not in _TRUE
+        return request.headers.get(_NO_FORWARDING) not in _TRUE_HEADER_VALUES
 
     # Local handling
 
@@ -258,8 +258,8 @@ class Gateway:
     ) -> None:
         """Verify that this node was active throughout. `confirmation` may be a check that is already in progress.
 
-        If another node has taken over, the response may miss writes that it acknowledged. This then raises NotActive if
-        the request certainly had no effect, and otherwise Unavailable.
+        If another node has taken over, the response may miss writes that the other node acknowledged. In that case,
+        raise NotActive if the request certainly had no effect, and otherwise Unavailable.
         """
         confirmation = confirmation or self._log.confirm_leadership(active_term)
         while confirmation is not None and await confirmation is None:
@@ -370,7 +370,7 @@ class Gateway:
             raise Unavailable("the active node's response is malformed") from error
 
     def _build_redirect(self) -> RequestError:
-        """Return the error that redirects a client to the active node, or Unavailable if there is none to name."""
+        """Return the error that redirects a client to the active node, or NoActiveNode if its address is unknown."""
         address = "" if self._log.active_term else self._active_address()
         return RedirectToActive(address) if address else NoActiveNode("no active Vault instance found")
 

@@ -1,7 +1,7 @@
 """`X-Vault-Index`: the index of a write, which a later read on any node can require. No I/O.
 
-The value has Vault's format, base64 of `v1:<cluster id>:<index>:0:<check>`, because Vault's client libraries parse it.
-The check is only a CRC-32: a forged index merely makes that read wait and fail.
+The value has Vault's format, base64 of `v1:<cluster id>:<index>:0:<checksum>`, because Vault's clients parse it.
+The checksum is only a CRC-32: a forged index merely makes that read wait and fail.
 """
 
 import base64

@@ -19,7 +19,8 @@ class IOThread:
         """Run `function` on the thread and return its result or raise its error.
 
         A cancelled caller still waits for the call. Otherwise a file could be closed while the thread writes to it, and
-        the thread would continue on whichever file reuses the descriptor. A file that the call returns is then closed.
+        the thread would continue on whichever file reuses the descriptor.
+        If the call returns a file after the caller was cancelled, that file is closed.
         """
         future = asyncio.get_running_loop().run_in_executor(self._executor, function, *arguments)
         try:

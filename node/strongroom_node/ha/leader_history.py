@@ -10,7 +10,7 @@ from typing import Final
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 
 CHANGES_MAX: Final = 20
-"""Enough to show a rolling restart of five nodes, or that leadership is unstable."""
+"""Number of changes retained: enough to show a rolling restart of five nodes, or that leadership is unstable."""
 
 
 class LeaderHistory:

@@ -26,7 +26,7 @@ class GatewayLog(OrderedLog, Protocol):
 
     @property
     def is_behind(self) -> bool:
-        """Return whether other nodes may see writes that this node has not applied, even though it is active."""
+        """Return whether other nodes may see writes that this active node has not applied yet."""
         ...
 
     def confirm_leadership(self, term: int) -> asyncio.Future[int | None] | None:

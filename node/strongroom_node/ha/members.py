@@ -32,8 +32,8 @@ class Membership:
     def configuration(self) -> dict[str, Any]:
         """Return the members for `sys/storage/raft/configuration`.
 
-        `format` is the format that all members read. While it is still the previous version's, a node can be downgraded
-        to that version.
+        `format` is the storage format that all members support. While it is still the format of the previous version,
+        a node can be downgraded to that version.
         """
         members, leader = self._log.members, self._log.leader
         servers = [
@@ -107,7 +107,7 @@ class Membership:
             raise BadRequest(f'"{node_id[:128]}" is not a member of the cluster')
 
     async def _transfer_leadership_if_self(self, node_id: str) -> None:
-        """Transfer leadership if `node_id` is this node, then raise NotActive so that the new leader is called."""
+        """Transfer leadership if `node_id` is this node, then raise NotActive to have the request forwarded."""
         if node_id != self._own_id:
             return
         if len(self._log.members.voters) == 1:

@@ -15,10 +15,10 @@ from typing import Any, Final, NamedTuple
 from msgspec import DecodeError, Struct, msgpack, to_builtins
 
 DISK_STATUSES: Final = ("ok", "low", "full")
-"""By `DiskStatus` value. With `low`, less than the reserve is free; with `full`, a write has failed."""
+"""The name of each `DiskStatus` value. With `low`, less than the reserve is free; with `full`, a write has failed."""
 
 STALE_SECONDS: Final = 10.0
-"""A status older than five echoes is no longer reported."""
+"""The age above which a status is no longer reported: five echo intervals."""
 
 SAMPLES_MAX: Final = 1800
 """Samples of the log index. With one per echo interval, lag is measured for at least an hour."""

@@ -22,7 +22,7 @@ PROBE_INTERVAL_SECONDS: Final = 0.5
 """Interval between probes. A probe costs two small messages and runs without any client request."""
 
 _RETRY_SECONDS: Final = 0.05
-_TIMEOUT_STEPS: Final = 4  # a stall of this node's event loop uses up one
+_TIMEOUT_STEPS: Final = 4  # the timeout elapses in steps, and a stall of this node's event loop counts as only one
 
 
 class ProbedLog(Protocol):

@@ -33,17 +33,17 @@ NEXT_ROOT_KEY: Final = {KIND: "next-root-key"}
 ROOT_KEY_REQUEST: Final = {KIND: "root-key"}
 """Message kind: send the current root key to the requesting member as `NEXT_ROOT_KEY`.
 
-The empty response follows that.
+The response is empty, and is sent after the key has been delivered.
 """
 
 ROOT_KEY_KINDS: Final = frozenset({NEXT_ROOT_KEY[KIND], ROOT_KEY_REQUEST[KIND]})
-"""Both message kinds."""
+"""The message kinds that `RootKeyDistributor` handles."""
 
 PEER_TIMEOUT_SECONDS: Final = 2.0
-"""Timeout for one member. It either responds immediately or is unreachable."""
+"""Timeout for a message to one member. A member either responds immediately or is unreachable."""
 
 FETCH_TIMEOUT_SECONDS: Final = 30.0
-"""A node that cannot obtain the root key within this time seals itself, so auto-unseal or operators can unseal it."""
+"""Timeout for obtaining a missed root key. The node then seals itself, so auto-unseal or operators can unseal it."""
 
 _RETRY_SECONDS: Final = 0.25
 

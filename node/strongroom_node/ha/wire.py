@@ -1,6 +1,7 @@
 """The wire encoding of forwarded requests and their responses. No I/O.
 
-A response is returned as it will be sent to the client: status, headers and body. Neither encoding can name a type.
+A response is returned as it will be sent to the client: status, headers and body. Neither encoding can name a Python
+type for the receiver to instantiate.
 """
 
 from collections.abc import Callable
@@ -59,7 +60,7 @@ def encode_request(request: Request) -> bytes:
     wire_request = _WireRequest(*[getattr(request, name) for name in _WireRequest.__struct_fields__])
     if request.operation is Operation.CREATE:
         wire_request.operation = Operation.UPDATE
-    if _is_in_body(request):
+    if _can_omit_fields(request):
         wire_request.data = None
     wire_request.headers = [(str(name), value) for name, value in request.headers.items()]
     try:
@@ -127,7 +128,7 @@ def convert_to_legacy_ceremony(data: bytes) -> bytes | None:
     return _encode((method, request.path, request.data))
 
 
-def _is_in_body(request: Request) -> bool:
+def _can_omit_fields(request: Request) -> bool:
     """Return whether the receiver should decode the fields from the body, or the body has none."""
     body = request.body
     if request.operation not in WRITES or not body:

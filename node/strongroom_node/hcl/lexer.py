@@ -45,7 +45,7 @@ _JSON_STRING = re.compile(r'"([^"\\\x00-\x1f]*+(?:\\.[^"\\\x00-\x1f]*+)*+)"')
 _JSON_WORD = re.compile(r"true|false|null")
 
 _DIGITS_MAX: Final = 64
-"""No setting needs a longer number, and converting digits takes superlinear time."""
+"""Maximum length of a number. No setting needs more, and converting digits takes superlinear time."""
 
 
 class Lexer:

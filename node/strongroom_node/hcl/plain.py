@@ -1,4 +1,4 @@
-"""Views of a tree: blocks with labels, and plain Python values."""
+"""Read an HCL syntax tree as labeled blocks, or convert it to plain Python values."""
 
 from collections.abc import Iterator
 from typing import Any, NamedTuple
@@ -7,7 +7,7 @@ from strongroom_node.hcl.tree import Item, Kind, ListValue, Literal, ObjectValue
 
 
 class Block(NamedTuple):
-    """One `name "label" ... { body }` block. `labels` may be empty; `start` is the node at which the block starts."""
+    """One `name "label" ... { body }` block. `labels` may be empty; `start` is the block's first syntax node."""
 
     labels: tuple[str, ...]
     body: ObjectValue
@@ -57,7 +57,7 @@ def _holds_objects(item: Item) -> bool:
 
 
 def plain_value(value: Value) -> Any:
-    """Convert a node to a scalar, a list or a dict."""
+    """Convert a syntax node to a scalar, a list or a dict."""
     match value:
         case Literal():
             return value.value

@@ -18,7 +18,7 @@ _BRACE = re.compile(r"[{}]")
 
 
 class EscapeInvalid(ValueError):
-    """An invalid escape sequence. `offset` is that of the character after the backslash."""
+    """An invalid escape sequence. `offset` is the index of the character after the backslash."""
 
     def __init__(self, offset: int) -> None:
         super().__init__("illegal char escape")
@@ -93,7 +93,8 @@ def decode_json_string(body: str) -> str:
 def decode_heredoc(body: str, indent: str, is_indented: bool) -> str:
     """Return the lines of a heredoc, each with its newline.
 
-    With `<<-`, the indentation of the end marker is removed from every line, provided that every line has it.
+    `indent` is the whitespace before the end marker. With `<<-` (`is_indented`), `indent` is removed from the lines if
+    all of them start with it.
     """
     if not is_indented:
         return body + indent

@@ -26,7 +26,7 @@ def parse(text: str, limits: Limits = _DEFAULT_LIMITS) -> ObjectValue:
 
 
 class _BaseParser:
-    """Base of both parsers: the lexer, the remaining nesting depth, and literals."""
+    """Base of the HCL and JSON parsers. It owns the lexer, limits the nesting depth and builds literals."""
 
     is_json = False
 
@@ -41,7 +41,7 @@ class _BaseParser:
         text = value if isinstance(value, str) else self._source.text[offset : lexer.end]
         return Literal(kind, value, text, offset, self._source)
 
-    def _descend(self) -> None:
+    def _enter_nesting_level(self) -> None:
         self._depth_left -= 1
         if self._depth_left < 0:
             raise self._lexer.build_error("nested too deeply")
@@ -55,7 +55,7 @@ class _BaseParser:
 
 
 class _HCLParser(_BaseParser):
-    """A recursive-descent parser for HCL 1, with the grammar and error messages of the original."""
+    """A recursive-descent parser for HCL 1, with the grammar and error messages of HashiCorp's Go parser."""
 
     def parse_document(self) -> ObjectValue:
         return ObjectValue(self._parse_items("EOF"), 0, self._source)
@@ -103,14 +103,14 @@ class _HCLParser(_BaseParser):
         )
 
     def _parse_object(self) -> ObjectValue:
-        self._descend()
+        self._enter_nesting_level()
         offset = self._lexer.offset
         items = self._parse_items("RBRACE")
         self._depth_left += 1
         return ObjectValue(items, offset, self._source)
 
     def _parse_list(self) -> ListValue:
-        self._descend()
+        self._enter_nesting_level()
         lexer = self._lexer
         offset = lexer.offset
         items: list[Value] = []
@@ -170,7 +170,7 @@ class _JSONParser(_BaseParser):
         raise self._build_token_error(kind)
 
     def _parse_object(self) -> ObjectValue:
-        self._descend()
+        self._enter_nesting_level()
         lexer = self._lexer
         offset = lexer.offset
         items: list[Item] = []
@@ -193,7 +193,7 @@ class _JSONParser(_BaseParser):
         return ObjectValue(tuple(items), offset, self._source, is_json=True)
 
     def _parse_list(self) -> ListValue:
-        self._descend()
+        self._enter_nesting_level()
         lexer = self._lexer
         offset = lexer.offset
         items: list[Value] = []

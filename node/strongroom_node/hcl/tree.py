@@ -36,18 +36,18 @@ class HCLError(ValueError):
 class Source:
     """The source text of a tree."""
 
-    __slots__ = ("_starts", "text")
+    __slots__ = ("_line_starts", "text")
 
     def __init__(self, text: str) -> None:
         self.text = text
-        self._starts: list[int] = []
+        self._line_starts: list[int] = []
 
     def position(self, offset: int) -> Position:
-        """Return the line and column of an offset. An offset past the end extends the last line."""
-        if not self._starts:
-            self._starts = [0, *(newline.end() for newline in re.finditer("\n", self.text))]
-        line = bisect_right(self._starts, offset)
-        return Position(line, offset - self._starts[line - 1] + 1)
+        """Return the line and column of an offset. An offset past the end counts as part of the last line."""
+        if not self._line_starts:
+            self._line_starts = [0, *(newline.end() for newline in re.finditer("\n", self.text))]
+        line = bisect_right(self._line_starts, offset)
+        return Position(line, offset - self._line_starts[line - 1] + 1)
 
 
 _NO_SOURCE: Final = Source("")
@@ -170,7 +170,7 @@ class ObjectValue(_Node, frozen=True, gc=False):
         return self.source.position(self.offset)
 
     def find(self, name: str) -> "Value | None":
-        """Return the value of the last unlabeled item called `name`, which takes precedence, or None."""
+        """Return the value of the unlabeled item called `name`, or None. If there are several, the last one wins."""
         for item in reversed(self.items):
             if item.keys[0].text == name and len(item.keys) == 1:
                 return item.value

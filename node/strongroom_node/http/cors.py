@@ -25,9 +25,9 @@ class CORSDecision:
 def evaluate_cors(
     components: Components, listener_settings: CORSSettings | None, origin: str, head: RequestHead
 ) -> CORSDecision | None:
-    """Evaluate CORS for a request, or return None if it is disabled. Raises WireError.
+    """Evaluate CORS for a request, or return None if CORS is disabled or does not apply. Raises WireError.
 
-    The listener's own settings take precedence.
+    The listener's own settings take precedence over `sys/config/cors`.
     """
     settings: dict[str, Any]
     if listener_settings is not None:

@@ -1,4 +1,4 @@
-"""Decode a complete HTTP message into the core's `Request`. All input is untrusted, and all work is linear."""
+"""Decode a complete HTTP message into the core's `Request`. All input is untrusted, and decoding takes linear time."""
 
 import re
 from collections.abc import Mapping
@@ -24,7 +24,10 @@ PATH_BYTES_MAX: Final = 4096
 SEGMENTS_MAX: Final = 128
 SNAPSHOT_PARAMETERS: Final = frozenset({"read_snapshot_id", "recover_snapshot_id"})
 SNAPSHOT_HEADERS: Final = frozenset({"X-Vault-Recover-Snapshot-Id", "X-Vault-Recover-Source-Path"})
-"""Vault Enterprise accepts these on many paths. Ignoring one would read or overwrite live data instead of a backup."""
+"""The parameters and headers with which Vault Enterprise reads from a snapshot. A request that has one is rejected.
+
+Ignoring them would read or overwrite live data instead of a backup.
+"""
 
 _WRITE_OPERATIONS: Final = {"POST": Operation.UPDATE, "PUT": Operation.UPDATE, "PATCH": Operation.PATCH}
 _BODILESS_OPERATIONS: Final = {
@@ -38,12 +41,12 @@ _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
 _MERGE_PATCH: Final = "application/merge-patch+json"
 _PLAIN_PATH: Final = re.compile(r"(?:/[\w~-][\w.~-]*+)++/?", re.ASCII)
-"""Fast path for most paths, which need no decoding and no further checks."""
+"""Matches a path that needs no percent-decoding and no further checks, as most paths do."""
 _PLAIN_PATH_CHARACTERS_MAX: Final = 2 * SEGMENTS_MAX
-"""Each segment has a slash and at least one character."""
+"""Length below which a plain path cannot exceed `SEGMENTS_MAX`: each segment takes at least two characters."""
 _UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _new_request_id: Final = UUIDSource()
-"""Used only on the event loop thread. Request IDs must be unique, but need not be secret."""
+"""Generates request IDs, which must be unique but need not be secret. Call it only on the event loop thread."""
 
 
 def split_target(target: str) -> tuple[str, str]:

@@ -18,8 +18,8 @@ from strongroom_node.http.wire.body import BODY_TOO_LARGE
 from strongroom_node.sdk.errors import BadRequest, RequestError, RequestTooLarge
 from strongroom_node.sdk.request import is_object
 
-FORWARDING_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
-"""For a body whose limits another node has checked already."""
+FORWARDED_BODY_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
+"""Relaxed JSON limits for a forwarded body, which the sender has already checked against its listener's limits."""
 
 
 class DeferredBody:
@@ -44,7 +44,7 @@ class DeferredBody:
         return True
 
     async def read(self, *, is_known: bool) -> dict[str, Any]:
-        """Decode the body, which must be small without a valid token. Raises BadRequest or RequestTooLarge."""
+        """Decode the body. An unauthenticated body must be small. Raises BadRequest or RequestTooLarge."""
         decoded = decode_short_object(self._body, self._limits) if is_known else None
         if decoded is not None:
             return decoded
@@ -85,4 +85,4 @@ def _to_request_error(error: WireError) -> RequestError:
 
 def defer_forwarded_body(body: bytes, content_type: str = "") -> DeferredBody:
     """Wrap the body of a request that another node or process has forwarded."""
-    return DeferredBody(body, content_type, FORWARDING_LIMITS)
+    return DeferredBody(body, content_type, FORWARDED_BODY_LIMITS)

@@ -16,7 +16,8 @@ def build_exception_response(
 ) -> EncodedResponse:
     """Build the response to a failed request. `target` is the path and query to use in a redirect.
 
-    `has_effect` is `Request.has_effect`. The default is the safe one: it reports the outcome as unknown.
+    `has_effect` is true if the request may have changed something. It defaults to true, the safe assumption, so that a
+    5xx response reports the outcome as unknown.
     """
     response = _build_response(error, request_id, target)
     if isinstance(error, RequestError) and error.is_from_inline_login:
@@ -42,9 +43,9 @@ def _build_response(error: Exception, request_id: str, target: str) -> EncodedRe
 
 def _locate_error(error: Exception) -> str:
     """Return the file and line at which an error was raised, without any values."""
-    trace = error.__traceback__
-    while trace is not None and trace.tb_next is not None:
-        trace = trace.tb_next
-    if trace is None:
+    traceback = error.__traceback__
+    while traceback is not None and traceback.tb_next is not None:
+        traceback = traceback.tb_next
+    if traceback is None:
         return ""
-    return f"{trace.tb_frame.f_code.co_filename.rpartition('/')[2]}:{trace.tb_lineno}"
+    return f"{traceback.tb_frame.f_code.co_filename.rpartition('/')[2]}:{traceback.tb_lineno}"

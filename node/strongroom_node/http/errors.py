@@ -55,14 +55,14 @@ _REJECTIONS: Final = (
 """Errors that prove that the failed step did nothing. Any other error may follow a change in an external system."""
 
 INTERNAL_ERROR: Final = "internal error"
-TIMED_OUT: Final = "request took too long and was cancelled; the result of a write is unknown"
+TIMEOUT_MESSAGE: Final = "request took too long and was cancelled; the result of a write is unknown"
 
 
 class WireError(Exception):
     """An error at the HTTP edge, before a request reaches the core.
 
-    `status` is the HTTP status, `messages` are the response's errors, and `verbs` are the allowed methods (405). Raised
-    while a message is still being read, it closes the connection. Raised later, it becomes an ordinary error response.
+    `status` is the HTTP status, `messages` are the response's errors, and `verbs` are the allowed methods (405). If the
+    error is raised while a message is still being read, the connection is closed after the error response.
     """
 
     def __init__(self, status: int, *messages: str, verbs: Iterable[str] = ()) -> None:
@@ -111,7 +111,7 @@ def _lookup_by_class(table: dict[type[BaseException], _T], error: BaseException,
 
 
 def encode_error_body(messages: tuple[str, ...], data: dict[str, Any] | None = None) -> bytes:
-    """Encode `{"errors": [...]}`, adding `data` for the rare responses that have both."""
+    """Encode `{"errors": [...]}`, adding `data` for the rare error responses that also carry data."""
     body: dict[str, Any] = {"errors": list(messages)}
     if data is not None:
         body["data"] = data

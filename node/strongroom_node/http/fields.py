@@ -27,9 +27,9 @@ FORM_BYTES_MAX: Final = 1 << 20
 
 _FORM_MEDIA_TYPE: Final = "application/x-www-form-urlencoded"
 _SHORT_BODY_BYTES_MAX: Final = 256 << 10
-"""Covers nearly all bodies. They are too short to exceed `LONG_NUMBERS_MAX`, so only their depth needs a check."""
+"""Size limit of the fast path, which nearly all bodies take. A body of this size cannot exceed `LONG_NUMBERS_MAX`."""
 _NON_OBJECT_BYTES_MAX: Final = 4096
-"""A longer body that is not an object is rejected for that reason, without checking for other errors."""
+"""Size up to which a body that is not a JSON object is parsed. A longer one is rejected without being parsed."""
 _JSON_ERROR_PREFIX: Final = "failed to decode JSON input: "
 _NOT_AN_OBJECT: Final = f"{_JSON_ERROR_PREFIX}expected an object"
 
@@ -43,12 +43,12 @@ def _parse_float(text: str) -> float:
 
 
 _decode: Final = msgspec.json.Decoder(float_hook=_parse_float).decode
-_decode_small: Final = msgspec.json.Decoder(float_hook=str).decode
-"""No unauthenticated path has a float field, so floats stay strings, which costs nothing."""
+_decode_unauthenticated: Final = msgspec.json.Decoder(float_hook=str).decode
+"""Decoder for unauthenticated bodies. Floats stay strings, because no unauthenticated path has a float field."""
 
 
 def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
-    """Decode a small body, which needs no token. Raises WireError 400 or 413."""
+    """Decode a body under the limits for unauthenticated requests. Raises WireError 400 or 413."""
     if is_form(body, content_type):
         return _read_form(body, UNAUTHENTICATED_FORM_BYTES_MAX)
     if len(body) > UNAUTHENTICATED_BYTES_MAX:
@@ -57,7 +57,7 @@ def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
         check_unauthenticated_limits(body)
     except JSONLimitExceeded as error:
         raise WireError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
-    return _read_object(body, _decode_small)
+    return _read_object(body, _decode_unauthenticated)
 
 
 def is_form(body: bytes, content_type: str) -> bool:

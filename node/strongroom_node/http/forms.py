@@ -10,7 +10,7 @@ UNAUTHENTICATED_BYTES_MAX: Final = 128 << 10
 """Size limit for an unauthenticated form. Its escapes take four times as long to decode as JSON's."""
 
 _INVALID_ESCAPES_MAX: Final = 4096
-"""Limit on escapes in input with a stray `%`, which is preserved. Browsers never send one, but people do."""
+"""Limit on `%` signs in a form with an invalid escape, as in a hand-typed URL. The invalid escape is kept verbatim."""
 
 _TO_QUOTED_PRINTABLE: Final = bytes.maketrans(b"+%", b" =")
 _SOFT_LINE_BREAK: Final = re.compile(rb"%[\r\n]")

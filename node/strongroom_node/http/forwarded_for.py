@@ -34,7 +34,7 @@ def is_in_networks(address: str, networks: tuple[Network, ...]) -> bool:
 def resolve_client_address(
     peer: tuple[str, int], headers: CIMultiDictProxy[str], rule: ForwardedFor
 ) -> tuple[str, int]:
-    """Return the address and port of the client behind trusted proxies, or the peer's own if there are none.
+    """Return the address and port of the client behind trusted proxies, or `peer` if no trusted proxy names one.
 
     The header is read from its end, where the nearest proxy appends, skipping `hop_skips` entries. Raises WireError
     400.

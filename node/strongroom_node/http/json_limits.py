@@ -25,7 +25,10 @@ known bodies, signed login requests, have about 50.
 """
 UNAUTHENTICATED_DENSE_DELIMITERS: Final = 12_000
 UNAUTHENTICATED_DENSE_BYTES_MAX: Final = 256 << 10
-"""Size limit above `UNAUTHENTICATED_DENSE_DELIMITERS` entries. Numbers of over 19 digits take 0.3 us each (10x)."""
+"""Size limit for an unauthenticated body with more than `UNAUTHENTICATED_DENSE_DELIMITERS` strings and commas.
+
+A larger one could consist of numbers with over 19 digits, which take 0.3 us each to parse, ten times the usual.
+"""
 UNAUTHENTICATED_CONTAINERS_MAX: Final = 300
 LONG_NUMBERS_MAX: Final = 1000
 """Limit on numbers with more than about 300 digits, such as RSA moduli.
@@ -38,7 +41,10 @@ _SPLIT_CHUNK_BYTES: Final = 64 << 10
 _DIGITS_TO_ZEROS: Final = bytes(ord("0") if byte in b"0123456789" else 0 for byte in range(256))
 _LONG_NUMBER: Final = b"0" * 320
 _SAMPLE_STRIDE: Final = 31
-"""A prime. With a stride of 32, the base64 of repetitive text can have a digit at every sampled position."""
+"""Distance between the bytes that are sampled to rule out long numbers.
+
+It is prime, because with a stride of 32 the base64 of repetitive text can have a digit at every sampled position.
+"""
 _LONG_NUMBER_SAMPLED: Final = b"0" * (len(_LONG_NUMBER) // _SAMPLE_STRIDE)
 _NON_BRACKET_BYTES: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGES: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
@@ -49,9 +55,9 @@ class JSONLimitExceeded(Exception):
 
 
 def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
-    """Raise JSONLimitExceeded if a body exceeds its limits. Invalid JSON may pass. Yields between slices.
+    """Raise JSONLimitExceeded if a body exceeds its limits. Invalid JSON may pass. Yields between chunks.
 
-    Strings are parsed only if a plain count exceeds a limit.
+    Delimiters are first counted even inside strings. The precise check runs only if such a count exceeds a limit.
     """
     containers = quotes = commas = escapes = long_numbers = 0
     for chunk in _split_into_chunks(body, _COUNT_CHUNK_BYTES):

@@ -125,7 +125,7 @@ async def handle_ceremony(
 ) -> EncodedResponse:
     """Handle the endpoints that work while sealed: initialization, unsealing and joining a cluster.
 
-    The messages of other sites also arrive here. They carry their own authentication, and are not audited.
+    Replication messages from other sites also arrive here. They carry their own authentication, and are not audited.
 
     Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
     """
@@ -153,7 +153,7 @@ def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> 
     raise WireError(405, format_multierror("unsupported operation"))
 
 
-def reject_outside_root(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
+def reject_root_namespace_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
     """Reject an init, unseal, rekey or join request on a listener with `chroot_namespace`."""
     raise RootNamespaceOnly
 
@@ -178,7 +178,7 @@ def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedRespon
 LocalHandler = Callable[["Core", RequestHead, str], EncodedResponse]
 
 STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {"sys/health": handle_health, "sys/leader": handle_leader}
-"""Endpoints that every node serves itself, synchronously."""
+"""Handlers of the status endpoints, which every node serves itself, synchronously."""
 
 JOIN_PATH: Final = "sys/storage/raft/join"
 ALREADY_MEMBER_WARNING: Final = (

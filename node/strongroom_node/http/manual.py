@@ -1,4 +1,4 @@
-"""Serve the manual's site below `/ui/manual/`, if the installation has one. Nothing is read before it is requested."""
+"""Serve the HTML manual below `/ui/manual/`, if it is installed. Each file is read on its first request."""
 
 from collections.abc import Mapping
 from functools import cache
@@ -12,7 +12,7 @@ ROOT: Final = "/ui/manual/"
 _PACKAGE: Final = Path(__file__).resolve().parents[1]
 _IS_CHECKOUT: Final = _PACKAGE.parent.name == "node" and (_PACKAGE.parents[1] / "build_version.py").is_file()
 DIRECTORY: Final = _PACKAGE.parents[1] / "build" / "site" if _IS_CHECKOUT else _PACKAGE / "site"
-"""The location of the site. An installed package serves nothing from outside itself, where others may write."""
+"""The manual's directory. In an installation it is inside the package, because other users may write outside it."""
 
 _CONTENT_TYPES: Final = {
     ".css": "text/css; charset=utf-8",
@@ -22,18 +22,18 @@ _CONTENT_TYPES: Final = {
     ".png": "image/png",
     ".svg": "image/svg+xml",
 }
-POLICY: Final = (
+CONTENT_SECURITY_POLICY: Final = (
     "sandbox allow-scripts allow-popups allow-popups-to-escape-sandbox; default-src 'none'; script-src 'self'; "
     "style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; worker-src blob:; form-action 'none'; "
     "frame-ancestors 'none'; base-uri 'none'"
 )
-"""The theme has third-party scripts. Without `sandbox`, they would share the UI's origin and could read its token."""
+"""The manual's CSP. Without `sandbox`, its third-party scripts would share the UI's origin and could read its token."""
 _HEADERS: Final = {"Access-Control-Allow-Origin": "*"}
-"""A sandboxed page has no origin, so it needs this to load the search index. All files are public."""
+"""The CORS header that lets a sandboxed page, whose origin is opaque, load the search index. All files are public."""
 
 
 def find_site() -> Path | None:
-    """Return the directory of the site, or None if it was not built."""
+    """Return the directory of the HTML manual, or None if the manual was not built."""
     return DIRECTORY if (DIRECTORY / "index.html").is_file() else None
 
 

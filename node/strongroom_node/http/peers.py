@@ -71,7 +71,7 @@ class PeerRequests:
                 response = await self._handle_request(request)
                 index = request.index
             else:
-                response = await self._handle_internal(peers, forwarded)
+                response = await self._handle_internal_message(peers, forwarded)
         except (ForwardRejected, ForwardOutcomeUnknown):
             raise
         except RedirectToActive as error:
@@ -113,7 +113,7 @@ class PeerRequests:
         except (RequestError, StorageError) as error:
             return build_exception_response(error, request.id, has_effect=request.has_effect)
 
-    async def _handle_internal(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
+    async def _handle_internal_message(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
         match forwarded.header.get(KIND):
             case "ceremony":
                 return await self._handle_legacy_ceremony(forwarded.payload)
@@ -149,7 +149,10 @@ class PeerRequests:
 
 
 def _parse_term(text: str, request_id: str) -> int:
-    """Parse the term in which a request may write, and limit its ID, which then goes into a key. Raises WireInvalid."""
+    """Parse the Raft term in which a forwarded request may write. Raises WireInvalid.
+
+    The length of the request ID is checked too, because the ID becomes part of a storage key.
+    """
     if not (
         text.isascii()
         and text.isdigit()

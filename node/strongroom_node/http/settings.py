@@ -10,8 +10,12 @@ REQUEST_BYTES_MAX = 32 << 20
 """Vault's default `max_request_size`."""
 
 REQUEST_SECONDS_MAX = 90.0
+"""Vault's default `max_request_duration`."""
 HEAD_BYTES_MAX = 80 << 10
-"""Limit on the request line and headers together. Go allows 1 MiB. A 64 KiB line still gets a specific error."""
+"""Limit on the request line and headers together. Go allows 1 MiB.
+
+A request line of 64 KiB still fits, so an overlong path gets a specific error instead of a 431.
+"""
 
 HEADERS_MAX = 128
 CONNECTIONS_MAX = 8192
@@ -101,6 +105,7 @@ class ListenerSettings:
     head_bytes_max: int = HEAD_BYTES_MAX
     connections_max: int = CONNECTIONS_MAX
     requires_request_header: bool = False
+    """Whether requests must have the header `X-Vault-Request: true`."""
     chroot_namespace: str = ""
     """The namespace below which all requests are addressed, without outer slashes; empty for root."""
     custom_headers: dict[str, dict[str, str]] = field(default_factory=dict)

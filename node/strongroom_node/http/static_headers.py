@@ -17,7 +17,10 @@ _HEADER_LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-
 
 
 class StaticHeaders(NamedTuple):
-    """The header lines for all responses with one status. `custom_names` override a response's own headers."""
+    """The header lines for all responses with one status.
+
+    `custom_names` are the lowercase names of the configured headers, which override a response's own headers.
+    """
 
     lines: str
     custom_names: frozenset[str] = frozenset()

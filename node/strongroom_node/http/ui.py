@@ -21,8 +21,8 @@ ROOT: Final = "/ui/"
 
 _UI_TARGET: Final = re.compile(r"/(?:ui(?:/[^?]*)?)?(?=\?|$)")
 _VAULT_PAGE: Final = re.compile(r"/ui/vault(?!.*/\.\.(/|$))(/.*)?")
-"""The URLs of Vault's UI: OIDC callbacks, the OIDC provider's login, and bookmarks. The page interprets them."""
-_GZIP: Final = re.compile(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))", re.IGNORECASE)
+"""The URLs of Vault's UI: OIDC callbacks, the OIDC provider's login, and bookmarks. Each is served `index.html`."""
+_ACCEPTS_GZIP: Final = re.compile(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))", re.IGNORECASE)
 _CSP_HEADER: Final = "Content-Security-Policy"
 _CSP_TEMPLATE: Final = (
     "default-src 'none'; script-src 'self'; style-src 'sha256-{style_hash}'; img-src 'self' data:; connect-src 'self'; "
@@ -79,7 +79,10 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
 
 
 def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
-    """Return the response to a request for `/` or below `/ui`, and None for any other. `assets` is None if disabled."""
+    """Return the response to a request for `/` or below `/ui`, or None for any other request.
+
+    `assets` is None if the UI is disabled.
+    """
     target = _UI_TARGET.match(head.target)
     if target is None:
         return None
@@ -87,7 +90,7 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
         return _DISABLED
     headers = dict(assets.headers)
     if _is_manual(target[0]):
-        headers[_CSP_HEADER] = manual.POLICY
+        headers[_CSP_HEADER] = manual.CONTENT_SECURITY_POLICY
     if not components.barrier.is_sealed:
         builtin_names = {name.lower(): name for name in headers}
         for name, values in components.settings.read("ui-headers").items():
@@ -106,7 +109,7 @@ def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedRes
         return _NOT_FOUND
     if path in {"/", "/ui"}:
         return EncodedResponse(307, headers={"Location": ROOT})
-    accepts_gzip = _GZIP.search(head.headers.get("Accept-Encoding", "")) is not None
+    accepts_gzip = _ACCEPTS_GZIP.search(head.headers.get("Accept-Encoding", "")) is not None
     if _is_manual(path):
         if assets.manual_site is None:
             return _NO_MANUAL

@@ -1,4 +1,7 @@
-"""The user lockouts that `operator takeover` imported. They are stored, because no node saw the failed logins."""
+"""The user lockouts that `operator takeover` imported.
+
+Other lockouts exist only in memory. These are stored, because no node of this cluster saw the failed logins.
+"""
 
 import hashlib
 from typing import Final
@@ -75,5 +78,5 @@ class CarriedLockouts:
 
 
 def _build_key(namespace_id: str, user: UserKey) -> str:
-    """Hash the names, because keys are not encrypted and the alias of an AppRole login is its role ID."""
+    """Build a lockout's storage key. It is a hash, because keys are not encrypted and an AppRole alias is a role ID."""
     return hashlib.sha256(repr((namespace_id, *user)).encode()).hexdigest()

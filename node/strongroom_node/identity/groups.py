@@ -17,12 +17,13 @@ T = TypeVar("T")
 GROUPS_MAX: Final = 4096
 """Maximum number of groups that operators may add one entity to, and of ancestors of one group.
 
-These groups are read again for their members after each identity change. Stored memberships always apply, even above
-the limit, and so do the groups that an auth method reports: skipping some would drop arbitrary grants or denials.
+The limit exists because an entity's groups are read again after each identity change. Stored memberships always apply,
+even above the limit, and so do the groups that an auth method reports: skipping some would drop arbitrary grants or
+denials.
 """
 
-_SIZE_FORMAT: Final = 4
-"""Nodes of earlier formats change memberships without updating a group's stored size."""
+_MEMBER_COUNT_FORMAT: Final = 4
+"""The first format that stores a group's member count. Older nodes change memberships without updating the count."""
 
 
 class IndexReader(Protocol):
@@ -146,7 +147,7 @@ def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Add an entity to a group."""
     member_key = f"{keys.GROUP_MEMBER}{group_id}/{entity_id}"
     if tx.get(member_key) is None:
-        _change_size(tx, group_id, 1)
+        _adjust_member_count(tx, group_id, 1)
     tx.put(member_key, keys.PRESENT)
     tx.put(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)
     tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
@@ -156,16 +157,16 @@ def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Remove an entity from a group."""
     member_key = f"{keys.GROUP_MEMBER}{group_id}/{entity_id}"
     if tx.get(member_key) is not None:
-        _change_size(tx, group_id, -1)
+        _adjust_member_count(tx, group_id, -1)
     tx.delete(member_key)
     tx.delete(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}")
     tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
 
 
-def _change_size(tx: Transaction, group_id: str, difference: int) -> None:
-    """Update a group's stored size, before the membership itself is written."""
+def _adjust_member_count(tx: Transaction, group_id: str, difference: int) -> None:
+    """Update a group's stored member count. Call this before writing the membership itself."""
     size = tx.get(keys.GROUP_SIZE + group_id)
-    if size is not None or tx.is_format_readable(_SIZE_FORMAT):
+    if size is not None or tx.is_format_readable(_MEMBER_COUNT_FORMAT):
         previous_size = len(list_members(tx, group_id)) if size is None else int(size)
         tx.put(keys.GROUP_SIZE + group_id, b"%d" % (previous_size + difference))
 
@@ -201,7 +202,7 @@ def change_members(
 ) -> None:
     """Apply membership changes. Raise BadRequest if an added entity does not exist or would be in too many groups.
 
-    An entity may also belong to one of the `ancestors` of the namespace.
+    `ancestors` are the identity views of the ancestor namespaces, whose entities may also be added.
     """
     sources = (tx, *ancestors)
     for entity_id, is_added in changes:
@@ -233,7 +234,7 @@ def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
 
 
 def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> None:
-    """Set a group's member groups to exactly these.
+    """Replace a group's member groups with `child_ids`.
 
     Raises BadRequest if that would create a cycle or give a group too many ancestors.
     """

@@ -9,7 +9,7 @@ alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity
 group/id/<id>, group/name/<name>    as for entities
 group/member/<id>/<entity>          the group's member entities
-group/size/<id>                     their number in decimal, if a membership changed in storage format 4 or later
+group/size/<id>                     the member count in decimal, if a membership changed in storage format 4 or later
 group/child/<id>/<group>            the group's member groups
 group/parent/<id>/<group>           the group's parent groups
 group-alias/id/<id>, group-alias/name/<accessor>/<name>
@@ -78,7 +78,7 @@ def is_uuid(text: str) -> bool:
 def is_id(text: str) -> bool:
     """Return whether the string has the form of an ID. Other strings must not be used as IDs in a storage key.
 
-    An ID that was taken over from OpenBao ends in a dot and the ID of its namespace.
+    An ID that a takeover imported from OpenBao ends in a dot and the ID of its namespace.
     """
     uuid, dot, suffix = text.partition(".")
     return is_uuid(uuid) and (

@@ -1,8 +1,8 @@
 """User lockout: after too many failed logins, a user is temporarily denied even with the correct password.
 
 The state is in memory on the active node, which handles all logins. It is bounded: a flood of invented names evicts the
-oldest counters, not the active lockouts, which have their own limit. Hashing passwords for 50,000 names takes longer
-than the counter reset interval.
+oldest counters, not the active lockouts, which have their own limit. Evicting a counter gains an attacker nothing:
+hashing passwords for 50,000 names takes longer than the counter reset interval.
 """
 
 from collections import OrderedDict
@@ -84,7 +84,7 @@ def count_failure(rule: LockoutRule, previous: LoginFailures | None, now: float)
 
 
 class _UserTable(Generic[T]):
-    """A value per namespace and user. When it is full, the namespace with the most entries loses its oldest.
+    """A value per namespace and user. When it is full, the namespace with the most entries loses its oldest one.
 
     A tenant therefore cannot evict other tenants' lockouts by flooding the table.
     """
@@ -118,7 +118,7 @@ class _UserTable(Generic[T]):
 
 
 class LockoutTables:
-    """The counters and lockouts of all namespaces, which outlive an evicted namespace.
+    """The failure counters and lockouts of all namespaces. They are retained when a namespace is evicted from memory.
 
     `server_config` is the server-wide configuration, keyed by auth method type or by "all".
     """
@@ -206,7 +206,7 @@ class UserLockout:
         return self._locked.list_namespace_ids()
 
     def list_locked(self, now: float, namespace_id: str = "") -> dict[str, list[str]]:
-        """Return the locked-out aliases by mount accessor, of this namespace or of another."""
+        """Return the locked-out aliases by mount accessor. `namespace_id` defaults to this namespace."""
         locked_users: dict[str, list[str]] = {}
         for (accessor, alias), expires_at in self._locked.get_users(namespace_id or self._namespace_id).items():
             if expires_at > now:
@@ -230,7 +230,7 @@ class UserLockout:
 
 
 def build_user_key(accessor: str, alias: str) -> UserKey:
-    """Normalize the alias, so that variants that a directory treats as one name share one failure counter."""
+    """Normalize the alias, so that variants that an LDAP server treats as one name share one failure counter."""
     return accessor, strip_accents(fold_case(alias))
 
 

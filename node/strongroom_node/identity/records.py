@@ -28,7 +28,7 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One caller across all auth methods. An entity has at most one alias per mount.
 
-    An imported entity may have the ID of a deleted one, whose tokens are older than `created`.
+    An imported entity may reuse the ID of a deleted entity. Tokens older than `created` belong to the deleted one.
     """
 
     id: str
@@ -42,7 +42,7 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     aliases: tuple[Alias, ...] = ()
     is_imported: bool = False
     policies_as_given: tuple[str, ...] = ()
-    """The policies in the operator's spelling, if it differs. Without it, Terraform shows a perpetual diff."""
+    """The policies as the operator wrote them, if different from `policies`. Avoids a perpetual Terraform diff."""
 
     def get_alias(self, accessor: str) -> Alias | None:
         """Return the entity's alias on a mount, or None."""
@@ -68,7 +68,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_entity_list_set: bool = msgspec.field(name="members_given", default=False)
     is_group_list_set: bool = msgspec.field(name="groups_given", default=False)
     policies_as_given: tuple[str, ...] = ()
-    """The policies in the operator's spelling, if it differs. Without it, Terraform shows a perpetual diff."""
+    """The policies as the operator wrote them, if different from `policies`. Avoids a perpetual Terraform diff."""
 
 
 encode = msgspec.msgpack.Encoder().encode

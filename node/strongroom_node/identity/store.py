@@ -23,7 +23,7 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 ENTITY_CACHE_BYTES_MAX: Final = 64 << 20
-"""The budget for each `ResolvedEntity` with its inputs: 20,000 entities with one alias and a few groups."""
+"""Memory budget of the whole `ResolvedEntity` cache: enough for 20,000 entities with one alias and a few groups."""
 _ENTITY_BYTES: Final = 1000
 """The memory of a cache entry without its template values and policy names."""
 _DELETE_BATCH_SIZE: Final = 500
@@ -67,7 +67,7 @@ class _CacheEntry:
 class IdentityStore:
     """Entities, aliases and groups under `identity/`.
 
-    Each `ResolvedEntity` is cached. While the store's epoch is unchanged, the cache needs no validation. After that,
+    Each `ResolvedEntity` is cached. While the store's epoch is unchanged, the cache needs no validation. Otherwise,
     `generation("identity")` shows whether any identity record has changed, and only then are the entity's own records
     checked. A change to a group (`generation("groups")`) invalidates the whole cache. `now` returns Unix seconds.
     """
@@ -80,15 +80,15 @@ class IdentityStore:
         ancestors: tuple[StorageView, ...] = (),
         tenant: str = "",
     ) -> None:
-        """Read nothing yet, because the barrier may still be sealed.
+        """Create the store without reading any records, because the barrier may still be sealed.
 
-        `ancestors` are the `identity/` views of the namespace's ancestors, whose entities and groups may be members.
-        `tenant` is charged for the cached entities.
+        `ancestors` are the `identity/` views of the ancestor namespaces, whose entities and groups may be members of
+        this namespace's groups. The cached entities count against the share of `budget` that belongs to `tenant`.
         """
         self.ancestors = ancestors
         self._budget = budget or CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self._tenant = tenant
-        self._guests: dict[str, tuple[ResolvedEntity, tuple[int, int], ResolvedEntity]] = {}
+        self._guest_cache: dict[str, tuple[ResolvedEntity, tuple[int, int], ResolvedEntity]] = {}
         self.oidc = scope.view("oidc/")  # outside identity/, so OIDC codes do not invalidate the cache
         self._scope = scope
         self.view = scope.view("identity/")
@@ -192,8 +192,8 @@ class IdentityStore:
     ) -> None:
         """Rename a caller's alias to the current name, unless an alias with that name exists.
 
-        The comparison ignores case. Otherwise a user could escape their entity's deny policies by typing their name in
-        a different case.
+        An alias under one of `former_names` is the caller's if its metadata matches, ignoring case. Otherwise a user
+        could escape their entity's deny policies by typing their name in a different case.
         """
         if entities.get_by_alias(tx, mount.accessor, name) is not None:
             return
@@ -277,7 +277,10 @@ class IdentityStore:
         return self.view.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
     def read_entity_uncached(self, entity_id: str) -> Entity | None:
-        """Read an entity for a list. Caching thousands would evict those in use, and prolong garbage collections."""
+        """Read an entity without caching it, for list responses.
+
+        Caching thousands of entities would evict those in use, and prolong garbage collections.
+        """
         packed = self.view.get(keys.ENTITY + entity_id)
         return None if packed is None else decode_entity(packed)
 
@@ -338,15 +341,15 @@ class IdentityStore:
     # --- cached entity status ------------------------------------------------------------------------
 
     def resolve_guest(self, guest: ResolvedEntity) -> ResolvedEntity:
-        """Return an ancestor's entity as this namespace sees it: with the groups that it has here, and their policies.
+        """Resolve an ancestor's entity in this namespace, given `guest`, its resolved form in the parent namespace.
 
-        `guest` is the entity as the parent namespace sees it.
+        The result adds the entity's groups in this namespace, and has only the policies of those groups.
         """
         context = guest.context
         if context is None:
             return guest
         generations = self._scope.generation("identity"), self._scope.generation("groups")
-        cached = self._guests.get(context.id)
+        cached = self._guest_cache.get(context.id)
         if cached is not None and cached[0] is guest and cached[1] == generations:
             return cached[2]
         group_ids = list_guest_group_ids(self.view, guest)
@@ -356,12 +359,12 @@ class IdentityStore:
         policies = tuple(sorted({name for group in member_groups for name in group.policies or ()}))
         resolved = replace(guest, policies=policies, context=context)
         self._budget.put(
-            self._guests, context.id, (guest, generations, resolved), resolved.estimate_bytes(), self._tenant
+            self._guest_cache, context.id, (guest, generations, resolved), resolved.estimate_bytes(), self._tenant
         )
         return resolved
 
     def resolve(self, entity_id: str) -> ResolvedEntity:
-        """Return an entity's status, policies and template values: the same object while they are unchanged."""
+        """Return an entity's status, policies and template values. The same object is returned until they change."""
         epoch = self._scope.backend.epoch
         if epoch != self._epoch:
             groups_generation = self._scope.generation("groups")

@@ -73,7 +73,7 @@ def list_storage_keys(lease: Lease) -> list[str]:
 
 
 def build_records(lease: Lease) -> dict[str, bytes]:
-    """Return all records of a secret's lease by key. An index entry holds the lease ID unless its key does."""
+    """Return all records of a secret's lease by key. Entries below `token/` and `held/` hold the lease ID."""
     lease_key, *index_keys = list_storage_keys(lease)
     return {lease_key: encode_lease(lease)} | {
         key: lease.id.encode() if key.startswith(("token/", "held/")) else b"" for key in index_keys
@@ -90,7 +90,7 @@ class LeaseIndex:
     """Reads and writes the indexes. Write methods join the caller's transaction, whatever its view."""
 
     def __init__(self, scope: Scope, pacer: Pacer | None = None) -> None:
-        """Create the index without reading anything. A shared `pacer` limits the work of all namespaces together."""
+        """Create the index without reading anything. A shared `pacer` throttles all namespaces together."""
         self.view = scope.view("lease/")
         self.pacer = pacer or Pacer()
         self._listener: Callable[[float], None] | None = None
@@ -100,14 +100,14 @@ class LeaseIndex:
         self._listener = listener
 
     def notify_due(self, due_time: float = DUE_IMMEDIATELY) -> None:
-        """Notify the listener of a due time. Call it again once the entry is committed."""
+        """Notify the listener of a due time. After a commit, call this again so that the listener sees the entry."""
         if self._listener is not None:
             self._listener(due_time)
 
     # --- leases of secrets
 
     def get_lease(self, lease_id: str) -> Lease | None:
-        """Return a stored lease. Call `evict_cached` after reading many, or they displace what requests have cached."""
+        """Return a stored lease. After reading many, call `evict_cached` so that they do not fill the record cache."""
         return self.view.get_checked("id/" + lease_id, decode_lease)
 
     def get_in_transaction(self, tx: Transaction, lease_id: str) -> Lease | None:
@@ -166,7 +166,7 @@ class LeaseIndex:
             self.notify_due(new_due)
 
     def list_due(self, limit: int, until: float = math.inf, after: str = "") -> list[DueEntry]:
-        """Return at most `limit` entries in time order: those due by `until`, and the next one.
+        """Return at most `limit` entries in time order: those due by `until`, and the first one due later.
 
         `after` is the key of the previous page's last entry.
         """
@@ -181,7 +181,7 @@ class LeaseIndex:
         return entries
 
     def delete_due_entry(self, tx: Transaction, due: DueEntry) -> None:
-        """Delete a stale entry."""
+        """Delete a stale entry from the due index."""
         tx.at(self.view).delete("due/" + due.key)
 
     # --- leases of tokens, whose expiry is stored in the token's own record

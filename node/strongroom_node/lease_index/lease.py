@@ -13,7 +13,7 @@ DECODE_ERRORS: Final = (FrameInvalid, msgspec.DecodeError)
 
 _TIME_CHARACTERS: Final = 11
 _RANDOM_CHARACTERS: Final = 17
-"""These carry 101 bits, so that an ID cannot be guessed."""
+"""Length of a lease ID's random part. Its 101 bits make the ID unguessable."""
 
 
 def generate_lease_id(path: str, now: float) -> str:
@@ -28,8 +28,9 @@ def generate_lease_id(path: str, now: float) -> str:
 def shorten_lease_id(lease_id: str) -> str:
     """Return the short form of a lease ID for use in other keys, for which the full ID may be too long.
 
-    IDs of earlier versions end in 24 random characters, and use a hash instead. When a node of such a version revokes a
-    newer lease, it leaves the token's index entry behind, which is deleted with the token.
+    The short form is the ID's last segment, or a hash for an ID of an earlier version, which ends in 24 random
+    characters. When a node of such a version revokes a newer lease, it leaves the token's index entry behind. That
+    entry is deleted with the token.
     """
     name = lease_id.rpartition("/")[2].partition(".")[0]  # without the suffix of a namespace
     if len(name) == _TIME_CHARACTERS + _RANDOM_CHARACTERS:
@@ -86,7 +87,10 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_held: bool = False
     """Whether the lease is due but waiting for its system, which is unreachable or overloaded."""
     batch_origin: tuple[str, str, str, str] | None = None
-    """The `describe_origin` of the batch token that created the lease, which has no record. Otherwise None."""
+    """The entity ID, creation path, role and label of the batch token that created the lease; otherwise None.
+
+    They are stored here because a batch token has no record of its own.
+    """
 
     @property
     def is_token(self) -> bool:

@@ -13,7 +13,7 @@ IN_FLIGHT_COMMITS_MAX: Final = 16
 """Maximum transactions in flight. The log accepts 256 at once, and has other writers too."""
 
 LATENCY_PER_COMMIT_SECONDS: Final = 0.005
-"""Each multiple of this commit latency allows one more transaction in flight.
+"""The step in commit latency at which one more transaction may be in flight.
 
 Transactions in flight together are applied together, which blocks requests, so one is best on a fast disk.
 """
@@ -27,7 +27,7 @@ class Pacer:
         self._lock = asyncio.Lock()
 
     async def wait_for_slot(self) -> None:
-        """Wait for the next slot. After an idle period, this only yields to the event loop."""
+        """Wait until the next slice may start. After an idle period, this only yields to the event loop."""
         async with self._lock:
             await asyncio.sleep(max(0.0, self._next_slot_at - asyncio.get_running_loop().time()))
             self.record_slice()
@@ -40,8 +40,8 @@ class Pacer:
 class CommitPipeline:
     """Pipelined transactions whose commits are awaited later. Each sees the earlier ones' writes and fails with them.
 
-    The first one does not wait for a slot: it is often all that a request needs, and many requests would otherwise wait
-    for each other.
+    The first transaction does not wait for the pacer. It is often the only one that a request needs, and concurrent
+    requests would otherwise wait for each other.
 
         while more:
             await commits.wait_for_slot()

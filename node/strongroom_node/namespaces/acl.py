@@ -1,4 +1,4 @@
-"""The ACL of an ancestor's token in a descendant namespace. Pure."""
+"""The ACL of an ancestor's token in a descendant namespace. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -15,35 +15,35 @@ from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Operation, Request
 
 CACHED_DECISIONS_MAX: Final = 16
-"""Cached combinations of the layers' decisions, which are themselves cached for each rule and operation."""
+"""Limit on a `NestedACL`'s cached results. The key is the identity of the layers' decisions, which are cached too."""
 
 _NO_RULES: Final = RuleTable(())
 _NO_FIELDS: Final[dict[str, Field]] = {}
 
 
 class ACLLayer(NamedTuple):
-    """The caller's policies of one namespace. `prefix` leads from that namespace to the request's."""
+    """The caller's ACL in one namespace. `prefix` is the path of the request's namespace, relative to `namespace`."""
 
     namespace: Namespace
     prefix: str
     acl: ACL
 
     def qualify_spelling(self, spelling: Spelling) -> Spelling:
-        """Return a spelling for paths as the policies of this layer name them."""
+        """Return the spelling with `prefix` added, so that it applies to the paths in this layer's policies."""
         return spelling.with_mount(self.prefix)._replace(mount=self.prefix + spelling.mount)
 
 
 class NestedACL(ACL):
-    """The caller's policies in each namespace from its home down to the request's. Paths are relative to the latter.
+    """A guest's ACL, with one layer of policies per namespace. Paths are relative to the request's namespace.
 
-    Each namespace's policies are evaluated separately. One of them must allow a request, and a `deny` in any wins.
-    The conditions of all apply.
+    Each namespace's policies are evaluated separately. One layer must allow a request, and a `deny` in any layer wins.
+    The control groups and MFA methods of all layers apply.
     """
 
     __slots__ = ("_cached_decisions", "_caller_paths", "_has_conditions", "layers")
 
     def __init__(self, layers: tuple[ACLLayer, ...], caller_paths: frozenset[str]) -> None:
-        """Combine the layers, which start with the caller's home. `caller_paths` declare `describes_caller`."""
+        """Combine the layers, starting with the caller's home. `caller_paths` are the paths with `describes_caller`."""
         super().__init__(_NO_RULES)
         self.layers = layers
         self._caller_paths = caller_paths
@@ -126,7 +126,10 @@ class NestedACL(ACL):
         ]
 
     def list_conditional_patterns(self) -> list[tuple[str, str]]:
-        """Return the conditional rules that may concern this namespace. One that starts outside it becomes `*`."""
+        """Return the policy and pattern of each conditional rule that may apply in this namespace.
+
+        A pattern whose wildcard may cover the namespace's own path is returned as `*`.
+        """
         patterns = []
         for layer in self.layers:
             for policy, pattern in layer.acl.list_conditional_patterns():
@@ -163,7 +166,11 @@ class NestedACL(ACL):
         )
 
     def qualify(self, layer: ACLLayer, path: str) -> str:
-        """Return a path as the policies of a layer name it."""
+        """Return a request's path relative to a layer's namespace, for matching against that layer's policies.
+
+        A `describes_caller` path gets no prefix in the caller's home if the policies there permit it and do not deny
+        the prefixed path.
+        """
         full_path = layer.prefix + path.lstrip("/")
         if path in self._caller_paths and layer is self.layers[0]:
             is_denied = layer.acl.check(Operation.READ, full_path).capability_bits & capability.DENY
@@ -176,7 +183,11 @@ class NestedACL(ACL):
         return [permission for permission in permissions if permission is not None]
 
     def find_permission(self, operation: Operation, path: str) -> Permission | None:
-        """Return a denial if there is one, else the highest permission with the operation's capability, else any."""
+        """Return the deciding permission among those of all layers, or None.
+
+        A denial comes first, then a permission with the operation's capability, then any other. Ties go to the layer
+        nearest to root.
+        """
         permissions = self._find_permissions(operation, path)
         for bits in (capability.DENY, capability.REQUIRED.get(operation, 0)):
             for permission in permissions:
@@ -218,7 +229,7 @@ class NestedACL(ACL):
 def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int | None:
     """Return the depth of the highest namespace whose policies allow a request; 0 for root, None if none does.
 
-    The token's home does not show a caller's privileges: a tenant's group may have members from the root namespace.
+    The token's home alone does not determine this depth: a tenant's group may have members from the root namespace.
     """
     if isinstance(acl, NestedACL):
         layers = acl.layers

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 CHROOT_HEADER: Final = "X-Strongroom-Chroot-Namespace"
-"""Set by a listener with `chroot_namespace`, so that it reaches the active node. A client can only restrict itself."""
+"""The header that carries a listener's `chroot_namespace` to the active node.
+
+A client that sends this header can only restrict itself.
+"""
 
 _FIELD_BY_SOURCE: Final = {
     NamespaceFrom.TOKEN: "token",
@@ -105,7 +108,10 @@ class Boundary:
             runtime.release()
 
     def _find_preflight_home(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:
-        """Return the home of the caller's token if it is a descendant, and the path after `endpoint` leads into it."""
+        """Return the namespace for a preflight request, in which a client looks up the mount of a path; or None.
+
+        It is the home of the caller's token, if that is a descendant of `addressed` and contains the path.
+        """
         home = self._store.find_by_suffix(request.token)
         if home is None or addressed.namespace not in home.chain[:-1] or request.wrap_ttl:
             return None
@@ -145,7 +151,7 @@ class Boundary:
             return home if home.namespace in addressed.chain or _is_within_chroot(request, home) else addressed
         if not isinstance(name, str) or not name:
             return addressed
-        # Without a suffix, the name is root's or is unknown. A tenant gets the same response in both cases.
+        # A token or lease ID without a suffix is root's or unknown. A tenant gets the same response in both cases.
         target = self._store.find_by_suffix(name) if parse_suffix(name) else home if home is ROOT_LINEAGE else None
         return target if target is not None and _is_within_chroot(request, target) else addressed
 

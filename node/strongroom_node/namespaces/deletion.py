@@ -32,7 +32,7 @@ def require_deletable(components: Components) -> None:
 
 
 async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", record: NamespaceRecord) -> bool:
-    """Continue a deletion. Return whether it is complete, or must wait for leases that could not be revoked yet."""
+    """Continue a deletion. Return True if it is complete, and False while some leases cannot be revoked yet."""
     components = runtime.components
     require_deletable(components)  # a mount may have been added while the deletion was accepted
     leases = components.scope.view("lease/id/")
@@ -88,7 +88,7 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
 
 
 def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transaction) -> int:
-    """Delete a batch of the remaining token records, with the links to shadows in their homes. Return its size."""
+    """Delete a batch of token records and return their number. A shadow token's link in its home is deleted too."""
     keys = tx.walk("token/id", limit=BATCH_KEYS)
     for key in keys:
         with suppress(*DECODE_ERRORS):  # a link that remains is deleted with its token

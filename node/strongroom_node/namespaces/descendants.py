@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 REQUIRED_FORMAT: Final = 3
-"""An older node that became active would serve no namespace, and never expire a namespace's leases."""
+"""The first format with namespaces. An older active node would neither serve them nor expire their leases."""
 
 PAGE_SIZE: Final = 64
 """Records read between yields to the event loop."""
@@ -95,9 +95,9 @@ class Descendants:
     async def iter_children(
         self, after: str = "", parent: NamespaceRecord | None = None
     ) -> AsyncIterator[NamespaceRecord]:
-        """Yield the children of this namespace or of a descendant by name, without opening them."""
+        """Yield the children of `parent`, or of this namespace, sorted by name and without opening them."""
         parent_id = self._namespace.id if parent is None else parent.id
-        names = self._store.get_child_names(parent_id)
+        names = self._store.get_child_names_view(parent_id)
         while page := names.list_page(after=after, limit=PAGE_SIZE):
             for name in page:
                 if (record := self._store.get_child(parent_id, name)) is not None:
@@ -121,7 +121,7 @@ class Descendants:
         return lineage.namespace.id, relative_path
 
     def open(self, namespace_id: str) -> "Components":
-        """Return the components like `keep_open`, but valid only until the caller's next await."""
+        """Return the components of this namespace or a descendant. They are valid only until the next `await`."""
         return self._tree.open(self._require_within(namespace_id).id).components
 
     @contextmanager
@@ -159,7 +159,7 @@ class Descendants:
             record = self._store.get_child(self._namespace.id, name, tx)
             is_new = record is None
             record = replace(
-                self._build_child_record(tx, name) if record is None else _require_live(record),
+                self._build_child_record(tx, name) if record is None else _require_untainted(record),
                 custom_metadata=custom_metadata,
             )
             self._store.put(tx, record)
@@ -202,7 +202,7 @@ class Descendants:
     async def update_record(self, path: str, apply: Callable[[NamespaceRecord], NamespaceRecord]) -> NamespaceRecord:
         """Change the record of a descendant, or with an empty path of this namespace. Raises BadRequest."""
         with self._store.transaction() as tx:
-            record = apply(_require_live(self._require_record(tx, path)))
+            record = apply(_require_untainted(self._require_record(tx, path)))
             self._store.put(tx, record)
         await tx.commit()
         return record
@@ -223,9 +223,10 @@ class Descendants:
     # --- locking
 
     async def lock(self, path: str, depth: int) -> str:
-        """Lock a namespace's API, and return the key. `depth` is that of the policy which allows it.
+        """Lock a namespace's API, and return the unlock key.
 
-        An ancestor's lock replaces an existing one, so that a tenant cannot block it by locking first.
+        `depth` is the depth of the namespace whose policy allows the request; 0 for root. A lock with a smaller depth
+        replaces an existing one, so that a tenant cannot prevent an ancestor's lock by locking first.
         """
         key = random_base62(UNLOCK_KEY_CHARACTERS)
 
@@ -238,7 +239,7 @@ class Descendants:
         return key
 
     async def unlock(self, path: str, key: str, sudo_depth: int | None) -> None:
-        """Unlock a namespace with its key, or with `sudo` from a namespace at least as high as the lock's."""
+        """Unlock a namespace with its key, or with `sudo` from the namespace that set the lock or an ancestor."""
 
         def remove_lock(record: NamespaceRecord) -> NamespaceRecord:
             if record.lock is None:
@@ -256,13 +257,13 @@ class Descendants:
     async def delete(self, name: str, depth: int, *, force: bool) -> bool:
         """Start deleting a child, and wait briefly for completion. Return False if it does not exist.
 
-        `depth` is that of the policy which allows it. Raises BadRequest or ClusterOnHold.
+        `depth` is the depth of the namespace whose policy allows the request. Raises BadRequest or ClusterOnHold.
         """
         with self._store.transaction() as tx:
             record = self._store.get_child(self._namespace.id, name, tx)
             if record is None:
                 return False
-            if tx.at(self._store.get_child_names(record.id)).list_page(limit=1):
+            if tx.at(self._store.get_child_names_view(record.id)).list_page(limit=1):
                 raise BadRequest("unable to delete namespace containing child namespaces")
             if record.lock is not None and record.lock.depth < depth:
                 raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
@@ -284,7 +285,7 @@ class Descendants:
         return True
 
 
-def _require_live(record: NamespaceRecord) -> NamespaceRecord:
+def _require_untainted(record: NamespaceRecord) -> NamespaceRecord:
     if record.tainted:
         raise BadRequest(f'the namespace "{record.path}" is being deleted')
     return record

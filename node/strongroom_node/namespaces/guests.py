@@ -15,66 +15,66 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.cache_budget import CacheBudget
 
 if TYPE_CHECKING:
-    from strongroom_node.namespaces.links import TreeLinks
+    from strongroom_node.namespaces.links import TreeDependencies
 
 
 class TenantACLResolver(ACLResolver):
-    """Resolves callers outside the root namespace. A guest's token, entity and policies are read in its home."""
+    """Builds callers' ACLs in a namespace other than root. A guest's token and entity are read in its home."""
 
     def __init__(
         self,
-        links: "TreeLinks",
+        deps: "TreeDependencies",
         policies: PolicyStore,
         identity: IdentityStore,
         tokens: TokenStore,
         budget: CacheBudget,
     ) -> None:
         super().__init__(policies, identity, tokens)
-        self._links = links
+        self._deps = deps
         self._budget = budget
         self._nested_acls: dict[tuple[tuple[str, ACL], ...], NestedACL] = {}
-        self.lookup_token = partial(_lookup_token, links, tokens, links.namespace.suffix)
+        self.lookup_token = partial(_lookup_token, deps, tokens, deps.namespace.suffix)
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
         """Return the policies of a token's entity in its home, or None if the entity is disabled or deleted."""
         if entry.namespace == self._home:
             return super().get_identity_policies(entry)
-        home = self._links.ancestors.get(entry.namespace)
-        return None if home is None else self._links.open_ancestor(home).acl_resolver.get_identity_policies(entry)
+        home = self._deps.ancestors.get(entry.namespace)
+        return None if home is None else self._deps.open_ancestor(home).acl_resolver.get_identity_policies(entry)
 
     def get_token_store(self, entry: TokenEntry) -> TokenStore:
         """Return the store that holds a caller's token."""
-        home = self._links.ancestors.get(entry.namespace)
-        return self._tokens if home is None else self._links.open_ancestor(home).tokens
+        home = self._deps.ancestors.get(entry.namespace)
+        return self._tokens if home is None else self._deps.open_ancestor(home).tokens
 
     def get_identity_store(self, entry: TokenEntry) -> IdentityStore:
         """Return the identity store of a caller's home."""
-        home = self._links.ancestors.get(entry.namespace)
-        return self._identity if home is None else self._links.open_ancestor(home).identity
+        home = self._deps.ancestors.get(entry.namespace)
+        return self._identity if home is None else self._deps.open_ancestor(home).identity
 
     def find_identity_store(self, entity_id: str) -> IdentityStore:
         """Return the store that holds an entity, for an engine's templates: this namespace's, or an ancestor's."""
         if self._identity.get_entity(entity_id) is None:
-            for ancestor in reversed(self._links.ancestors.values()):
-                identity = self._links.open_ancestor(ancestor).identity
+            for ancestor in reversed(self._deps.ancestors.values()):
+                identity = self._deps.open_ancestor(ancestor).identity
                 if identity.get_entity(entity_id) is not None:
                     return identity
         return self._identity
 
     def list_identity_stores(self) -> dict[str, IdentityStore]:
-        """Return the identity stores from the root namespace down to this one, by the home of their tokens."""
-        links = self._links
-        stores = {home: links.open_ancestor(ancestor).identity for home, ancestor in links.ancestors.items()}
+        """Return the identity stores from the root namespace down to this one, keyed by `TokenEntry.namespace`."""
+        deps = self._deps
+        stores = {home: deps.open_ancestor(ancestor).identity for home, ancestor in deps.ancestors.items()}
         return {**stores, self._home: self._identity}
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
         """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow."""
         if entry.namespace == self._home:
             return super().get_acl(entry, identity_policies, inline=inline)
-        home = self._links.ancestors.get(entry.namespace)
+        home = self._deps.ancestors.get(entry.namespace)
         if home is None:
             return NO_RULES
-        acl = self._links.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, inline=inline)
+        acl = self._deps.open_ancestor(home).acl_resolver.get_acl(entry, identity_policies, inline=inline)
         if acl.is_root:
             return acl
         acls_by_path = {home.path: acl}
@@ -88,23 +88,23 @@ class TenantACLResolver(ACLResolver):
         key = tuple(acls_by_path.items())  # an ACL is the same object while its policies are unchanged
         nested_acl = self._nested_acls.get(key)
         if nested_acl is None:
-            chain = (*self._links.ancestors.values(), self._links.namespace)
+            chain = (*self._deps.ancestors.values(), self._deps.namespace)
             layers = tuple(
                 self._build_layer(namespace, acls_by_path[namespace.path])
                 for namespace in chain
                 if namespace.path in acls_by_path
             )
-            nested_acl = NestedACL(layers, self._links.list_caller_paths())
+            nested_acl = NestedACL(layers, self._deps.list_caller_paths())
             # The entry is charged for its layers, because it retains them after their own eviction.
-            self._budget.put(self._nested_acls, key, nested_acl, nested_acl.size_bytes, self._links.namespace.tenant)
+            self._budget.put(self._nested_acls, key, nested_acl, nested_acl.size_bytes, self._deps.namespace.tenant)
         return nested_acl
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
         """Return what `get_acl` compiles for a valid token, starting with its home."""
-        home = self._links.ancestors.get(entry.namespace)
+        home = self._deps.ancestors.get(entry.namespace)
         if home is None:
             return super().list_policy_sources(entry, identity_policies)
-        return self._links.open_ancestor(home).acl_resolver.list_policy_sources(entry, identity_policies) + [
+        return self._deps.open_ancestor(home).acl_resolver.list_policy_sources(entry, identity_policies) + [
             PolicySource(namespace, policies, entity.policies, entity.context)
             for namespace, policies, entity in self.list_memberships(entry)
             if entity.policies
@@ -112,14 +112,14 @@ class TenantACLResolver(ACLResolver):
 
     async def load_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> ACL:
         """Return the ACL of any caller, yielding to other requests while a slow compilation runs."""
-        home = self._links.ancestors.get(entry.namespace)
+        home = self._deps.ancestors.get(entry.namespace)
         if home is None:
             return await super().load_acl(entry, identity_policies)
         try:
             return self.get_acl(entry, identity_policies, inline=False)
         except PolicyNotCompiled:
             pass
-        acl = await self._links.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
+        acl = await self._deps.open_ancestor(home).acl_resolver.load_acl(entry, identity_policies)
         if acl.is_root:
             return acl
         acls_by_path = {home.path: acl}
@@ -129,26 +129,29 @@ class TenantACLResolver(ACLResolver):
         return self._nest_acls(acls_by_path)
 
     def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:
-        """Return a guest's entity as each namespace below its home sees it, down to this one."""
-        links = self._links
-        home = self._links.ancestors.get(entry.namespace)
+        """Resolve a guest's entity in each namespace below its home, down to this one.
+
+        Each item is a namespace, its policy store, and the entity with the policies of its groups there.
+        """
+        deps = self._deps
+        home = self._deps.ancestors.get(entry.namespace)
         if home is None or not entry.entity_id:
             return []
-        entity = links.open_ancestor(home).identity.resolve(entry.entity_id)
+        entity = deps.open_ancestor(home).identity.resolve(entry.entity_id)
         memberships = []
-        for namespace in links.ancestors.values():
+        for namespace in deps.ancestors.values():
             if len(namespace.path) > len(home.path):
-                components = links.open_ancestor(namespace)
+                components = deps.open_ancestor(namespace)
                 entity = components.identity.resolve_guest(entity)
                 memberships.append((namespace, components.policies, entity))
-        return [*memberships, (links.namespace, self._policies, self._identity.resolve_guest(entity))]
+        return [*memberships, (deps.namespace, self._policies, self._identity.resolve_guest(entity))]
 
     def _build_layer(self, namespace: Namespace, acl: ACL) -> ACLLayer:
-        return ACLLayer(namespace, self._links.namespace.path[len(namespace.path) :], acl)
+        return ACLLayer(namespace, self._deps.namespace.path[len(namespace.path) :], acl)
 
 
-def _lookup_token(links: "TreeLinks", own_store: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
+def _lookup_token(deps: "TreeDependencies", own_store: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
     """Look a token up in its home, if that is this namespace or an ancestor. No other store is ever consulted."""
     if token.endswith(own_suffix):
         return own_store.lookup(token)
-    return links.open_ancestor(links.ancestors.get(parse_suffix(token), ROOT_NAMESPACE)).tokens.lookup(token)
+    return deps.open_ancestor(deps.ancestors.get(parse_suffix(token), ROOT_NAMESPACE)).tokens.lookup(token)

@@ -13,10 +13,10 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Operation, Request
 
 PATH_HEADER: Final = istr(inline_auth.PATH_HEADER)
-"""Every request is tested for this header, and an `istr` is not lowercased again for each lookup."""
+"""The header that marks an inline login. Every request is checked for it, and an `istr` is lowercased only once."""
 
 PATH_CHARACTERS_MAX: Final = 1024
-"""Enough for namespaces, a mount and a username."""
+"""Length limit of the login path: enough for namespaces, a mount and a username."""
 
 BRACKETS_MAX: Final = 64
 """Bounds the nesting of a parameter. Logins take strings, and rarely a list or a map of them."""
@@ -37,7 +37,10 @@ _decode_parameter: Final = msgspec.json.Decoder(_Parameter).decode
 
 
 def build_inline_login(request: Request, login_id: str) -> Request:
-    """Build the login for a request. It has the request's connection and all other headers. Raises BadRequest."""
+    """Build the login request that a request's inline authentication headers describe. Raises BadRequest.
+
+    The login inherits the request's client address, certificates and remaining headers.
+    """
     if request.token:
         raise BadRequest("cannot layer inline authentication with token authentication")
     inline_headers: dict[str, str] = {}

@@ -31,7 +31,10 @@ CURRENT_REQUEST: Final[ContextVar[Request | None]] = ContextVar("tenant request"
 """The current request in a non-root namespace. Limits are not enforced while it is None, as in background work."""
 
 _BYTE_LIMIT_EXEMPT_REQUEST: Final = Request(Operation.DELETE, "")
-"""Replaces `CURRENT_REQUEST` after its first write that adds bytes, so that `max_bytes` never fails it midway."""
+"""A placeholder request that is exempt from `max_bytes`.
+
+It replaces `CURRENT_REQUEST` after a request's first write that adds bytes, so that the request cannot fail midway.
+"""
 
 _ENGINE_DATA_PREFIX: Final = "logical/"
 
@@ -46,7 +49,7 @@ The reserve is bounded because a tenant that holds its CA's key can sign and rev
 
 
 class WorkKind(StrEnum):
-    """The kinds of scheduled work. They run independently, so that neither can delay the other."""
+    """The kinds of scheduled work. They run independently, so that one kind cannot delay the other."""
 
     LEASES = "leases"  # expiry, engine tasks, and the deletion of the namespace
     PERIODIC = "periodic"
@@ -188,7 +191,7 @@ class Ledger:
             self._put_entry(tx.at(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
-        """Reschedule to now all work that was scheduled while the clock was ahead. Running it resets its due time."""
+        """Reschedule to now all work that was scheduled while the clock was ahead. Its visit sets a new due time."""
         async for key, _seconds_ahead in iter_entries_from_future(self._due_index, "", self._now()):
             namespace_id, _, kind = parse_due_key(key)[1].partition("/")
             with self._due_index.transaction() as tx:
@@ -197,7 +200,7 @@ class Ledger:
             await tx.commit()
 
     async def advance_due_times(self, seconds: float) -> None:
-        """Reschedule to now all work that is due within `seconds`. Running it resets its due time."""
+        """Reschedule to now all work that is due within `seconds`. Its visit sets a new due time."""
         now = self._now()
         after = build_due_key(now, "~")
         end = build_due_key(now + seconds, "~")

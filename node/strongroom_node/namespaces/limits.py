@@ -1,4 +1,4 @@
-"""Computes how a write changes a namespace's usage, and which limit it would exceed. Pure."""
+"""Computes how a write changes a namespace's usage, and which limit it would exceed. No I/O."""
 
 import math
 from collections.abc import Iterable
@@ -18,7 +18,10 @@ _SERVER_RECORD_PREFIXES: Final = (CHANGE_MARKERS, "counters/")
 """Records that the server writes on its own. They are neither counted nor a reason for periodic work."""
 
 _SIZE_EXEMPT_PREFIXES: Final = ("lease/", "token/id/", "token/accessor/", "token/parent/")
-"""Tokens and leases have their own limit, so that a tenant at its byte limit can still log in and revoke."""
+"""The keys of tokens and leases, which count against `max_leases` instead of `max_bytes`.
+
+A tenant at its byte limit can therefore still log in and revoke.
+"""
 
 
 class Usage(msgspec.Struct, frozen=True, array_like=True):
@@ -51,7 +54,10 @@ class WriteSummary(NamedTuple):
 
 
 def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
-    """Sum up written keys, relative to the namespace, with their values' sizes before and after; -1 means absent."""
+    """Compute the effect of a transaction's writes on one namespace.
+
+    Each change is a key relative to the namespace, and its value's size before and after; -1 means absent.
+    """
     size = leases = mounts = 0
     due, is_tenant_data = math.inf, False
     for key, old_size, new_size in changes:

@@ -1,4 +1,4 @@
-"""The only references from one namespace's components to other namespaces."""
+"""The dependencies injected into a namespace's components, which are their only access to other namespaces."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 
-class TreeLinks:
-    """One namespace's scope, its ancestors and its descendants. No link leads to a sibling, except for unwrapping."""
+class TreeDependencies:
+    """One namespace's scope, ancestors and descendants. A sibling is reachable only for a wrapping token."""
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         self._tree = tree
         self.namespace = lineage.namespace
         self.ancestors = {ancestor.token_home: ancestor for ancestor in lineage.chain[:-1]}
-        """From root down to the parent, by the value of `TokenEntry.namespace`."""
+        """The ancestors from root down to the parent, keyed by the `TokenEntry.namespace` of their tokens."""
         self.scope = tree.store.create_scope(self.namespace.id)
-        self.child_names = tree.store.get_child_names(self.namespace.id)
+        self.child_names = tree.store.get_child_names_view(self.namespace.id)
         self.descendants = Descendants(tree, lineage)
         self.schedule_expiration: Callable[[], None] | None = (
             None if self.namespace.is_root else partial(tree.scheduler.request_visit, self.namespace.id)
@@ -59,13 +59,13 @@ class TreeLinks:
         return TenantTokenStore(*arguments, self.list_ancestor_views("token/"))
 
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
-        """Create the namespace's resolver of callers."""
+        """Create the resolver that builds the ACL of a caller's token."""
         if self.namespace.is_root:
             return ACLResolver(policies, identity, tokens)
         return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.lookups)
 
     def find_home(self, token: str) -> Components | None:
-        """Return the components of a wrapping token's home, or None if that is this one. Raises NamespaceLocked."""
+        """Return the components of a wrapping token's home, or None for this namespace. Raises NamespaceLocked."""
         home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
         if home.namespace.id == self.namespace.id or not token:
             return None
@@ -79,7 +79,10 @@ class TreeLinks:
         return self._tree.boundary.handle(request)
 
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
-        """Return the token tree of a descendant without opening it; the ledger schedules what the tree makes due."""
+        """Return a descendant's token tree without opening the namespace.
+
+        The ledger schedules the revocation of the leases that the token tree expires.
+        """
         tree = self._tree
         lineage = self._tree.store.find_by_id(namespace_id)
         if lineage is None or lineage.is_tainted:

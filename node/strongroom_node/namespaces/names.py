@@ -1,4 +1,4 @@
-"""The rules for namespace names, and the suffixes of tokens and leases. Pure."""
+"""The rules for namespace names, and the suffixes of tokens and leases. No I/O."""
 
 import re
 from typing import Final
@@ -6,12 +6,12 @@ from typing import Final
 from strongroom_node.sdk.errors import BadRequest
 
 ID_CHARACTERS: Final = 6
-"""As in Vault. An ID is not secret, and creation retries one that is taken."""
+"""Length of a namespace ID, as in Vault. An ID is not secret, and a new one is generated on a collision."""
 
 NAME_CHARACTERS_MAX: Final = 64
 
 DEPTH_MAX: Final = 8
-"""Each write updates the usage of all ancestors, and each request may evaluate policies in all of them."""
+"""Maximum nesting depth. Each write updates all ancestors' usage, and each request may evaluate their policies."""
 
 PATH_CHARACTERS_MAX: Final = DEPTH_MAX * (NAME_CHARACTERS_MAX + 1)
 
@@ -50,6 +50,6 @@ def parse_suffix(text: str) -> str:
 
 
 def normalize_header(text: str) -> str:
-    """Return a namespace's path without empty segments, or "" for root. Tools append `/child` to `team/`."""
+    """Return a namespace's path without empty segments, or "" for root. Some tools send `team//child`."""
     path = "/".join(filter(None, text.split("/")))
     return "" if path == "root" else path

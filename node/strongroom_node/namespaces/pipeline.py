@@ -66,7 +66,7 @@ class TenantPipeline(Pipeline):
     def _admit(self, request: Request, route: Route | None) -> None:
         """Reject all requests while the namespace is locked, and those for paths of the node or the cluster.
 
-        The namespace's `sys/` has no such paths in the first place; this only explains their absence.
+        The namespace's `sys/` does not have those root-only paths, so the check only gives them a clearer error.
         """
         lineage = self._admission.lineage
         if lineage.locked_path and (request.path != UNLOCK_PATH or lineage.locked_path != lineage.namespace.path):
@@ -83,7 +83,7 @@ class TenantPipeline(Pipeline):
         return super()._run_handler(handler, route, request)
 
     async def _write_cubbyhole(self, handler: Handler, route: Route, request: Request) -> Response | None:
-        """Give a guest's cubbyhole a shadow token as its owner, with which it is deleted."""
+        """Write to a cubbyhole. For a guest, first store a shadow token, whose revocation deletes the cubbyhole."""
         entry, tokens = request.auth, self._components.tokens
         is_guest = entry is not None and entry.namespace != self._components.namespace.id
         if entry is not None and is_guest and entry.type == "service" and isinstance(tokens, TenantTokenStore):

@@ -14,7 +14,7 @@ import structlog
 from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
 from strongroom_node.expiration.clock_steps import ClockStepDetector
 from strongroom_node.expiration.revocation import is_fatal_error
-from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, ROUND_INTERVAL_SECONDS
+from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, SCAN_INTERVAL_SECONDS_MIN
 from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.namespaces.ledger import DueWork, WorkKind
 from strongroom_node.namespaces.store import NamespaceRecord
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 VISITS_MAX: Final = 256
-"""Concurrent visits. One that waits for an unresponsive external system holds its slot for up to a minute."""
+"""Limit on concurrent visits. A visit may wait up to a minute for an unresponsive external system."""
 
 PAGE_SIZE: Final = 32
-"""Entries of the due index that one round reads, besides those of running visits."""
+"""Number of due index entries that `start_due_visits` reads at once, besides those of running visits."""
 
 STORAGE_RETRY_SECONDS: Final = 1.0
 FAILURE_RETRY_SECONDS: Final = 60.0
@@ -52,7 +52,7 @@ class NamespaceScheduler:
         self._ledger.add_due_listener(self._on_due)
 
     async def run(self) -> None:
-        """Run until canceled. Nothing is lost then, because the work stays due."""
+        """Start due visits until canceled. Cancellation loses no work, because unfinished work stays due."""
         self._active_since = self._tree.node.monotonic()
         self._clock_steps.reset()
         try:
@@ -74,7 +74,7 @@ class NamespaceScheduler:
             self._running_visits.clear()
 
     def request_visit(self, namespace_id: str) -> None:
-        """Visit a namespace for work that is only in its memory, such as a tidy."""
+        """Schedule a visit for work that is queued only in memory and not in the due index, such as a tidy."""
         self._requested_ids.add(namespace_id)
         self._wake.set()
 
@@ -139,7 +139,7 @@ class NamespaceScheduler:
         elif work.kind is WorkKind.PERIODIC:
             await self._run_periodic_work(record)
         elif await self._process_leases(record) <= self._now():
-            await asyncio.sleep(ROUND_INTERVAL_SECONDS)
+            await asyncio.sleep(SCAN_INTERVAL_SECONDS_MIN)
 
     async def _postpone(self, work: DueWork) -> None:
         with self._store.transaction() as tx:
@@ -165,7 +165,7 @@ class NamespaceScheduler:
                 return math.inf
             # A namespace with more work goes to the end of the queue, and nearby expiries share a visit.
             due = worker.find_next_due(tx, with_tasks=not current_record.tainted)
-            due = now if due <= now else max(due, now + ROUND_INTERVAL_SECONDS)
+            due = now if due <= now else max(due, now + SCAN_INTERVAL_SECONDS_MIN)
             if current_record.tainted:
                 due = now if current_record != record else min(due, now + FAILURE_RETRY_SECONDS)
             self._ledger.set_due(tx, record.id, WorkKind.LEASES, due)

@@ -20,7 +20,7 @@ from strongroom_storage.view import StorageView
 PREFIX: Final = "namespaces/"
 
 CACHED_LOOKUPS_MAX: Final = 4096
-"""Cached lookups by path, and by ID: four for each open namespace, because absent names are cached too."""
+"""Size limit of each lookup cache (by path, by ID): four entries per open namespace, because misses are cached too."""
 
 _GENERATION: Final = "records"
 
@@ -37,7 +37,7 @@ class NamespaceLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
 
 
 class NamespaceLock(msgspec.Struct, frozen=True):
-    """An API lock. `depth` is that of the namespace whose policy allowed it; 0 for root."""
+    """An API lock. `depth` is the nesting depth of the namespace whose policy allowed the lock; 0 for root."""
 
     key_hash: bytes
     depth: int
@@ -80,7 +80,7 @@ class Lineage:
     header: str
     """The path without its trailing slash, as in `X-Vault-Namespace`."""
     chain: tuple[Namespace, ...]
-    """From root down to the namespace itself."""
+    """All namespaces from root down to this one, inclusive."""
     has_children: bool
     is_tainted: bool = False
     locked_path: str = ""
@@ -129,7 +129,7 @@ class NamespaceStore:
         """Return the part of the store that holds the data of a namespace other than root."""
         return PrefixScope(self._barrier, f"{TENANT_PREFIX}{namespace_id}/")
 
-    def get_child_names(self, parent_id: str) -> StorageView:
+    def get_child_names_view(self, parent_id: str) -> StorageView:
         """Return the view that maps the names of a namespace's children to their IDs."""
         return self._scope.view(f"name/{parent_id}/")
 
@@ -140,27 +140,27 @@ class NamespaceStore:
         return self._records.transaction()
 
     def get(self, namespace_id: str, tx: Transaction | None = None) -> NamespaceRecord | None:
-        """Return a record by its ID, as applied or as a transaction sees it."""
+        """Return a record by its ID, from the applied state or through `tx` if it is given."""
         return (self._records if tx is None else tx.at(self._records)).get_checked(namespace_id, decode_record)
 
     def get_child(self, parent_id: str, name: str, tx: Transaction | None = None) -> NamespaceRecord | None:
-        """Return a child's record by its name, as applied or as a transaction sees it."""
+        """Return a child's record by its name, from the applied state or through `tx` if it is given."""
         if not is_valid_name(name):
             return None
-        names = self.get_child_names(parent_id)
+        names = self.get_child_names_view(parent_id)
         child_id = (names if tx is None else tx.at(names)).get_checked(name, bytes.decode)
         return None if child_id is None else self.get(child_id, tx)
 
     def put(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Store a record."""
         tx.at(self._records).put(record.id, msgspec.msgpack.encode(record))
-        tx.at(self.get_child_names(record.parent_id)).put(record.name, record.id.encode())
+        tx.at(self.get_child_names_view(record.parent_id)).put(record.name, record.id.encode())
         self._scope.mark_changed(tx, _GENERATION)
 
     def delete(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete a record, which frees its name."""
         tx.at(self._records).delete(record.id)
-        tx.at(self.get_child_names(record.parent_id)).delete(record.name)
+        tx.at(self.get_child_names_view(record.parent_id)).delete(record.name)
         self._scope.mark_changed(tx, _GENERATION)
 
     # --- lookups
@@ -194,7 +194,7 @@ class NamespaceStore:
         return self._by_id[namespace_id]
 
     def find_by_suffix(self, text: str) -> Lineage | None:
-        """Return the namespace that a token or lease ID ends in; None without a suffix, or if it serves no requests."""
+        """Return the namespace that a token's or lease ID's suffix names; None if it is missing or being deleted."""
         namespace_id = parse_suffix(text)
         lineage = self.find_by_id(namespace_id) if namespace_id else None
         return None if lineage is None or lineage.is_tainted else lineage
@@ -238,7 +238,7 @@ class NamespaceStore:
             namespace,
             header=record.path[:-1],
             chain=(*parent.chain, namespace),
-            has_children=bool(self.get_child_names(record.id).list_page(limit=1)),
+            has_children=bool(self.get_child_names_view(record.id).list_page(limit=1)),
             is_tainted=record.tainted,
             locked_path=parent.locked_path or ("" if record.lock is None else record.path),
             rate_limited=(record, *parent.rate_limited) if has_rate else parent.rate_limited,

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 RESEND_WINDOW_SECONDS: Final = 3600.0
-"""A node resends if it becomes active this soon after its store was replaced, which leaves time for a manual unseal."""
+"""Period after its store was replaced in which a node resends on becoming active. It allows for a manual unseal."""
 
 
 async def resend_synced_secrets(tree: "NamespaceTree") -> None:

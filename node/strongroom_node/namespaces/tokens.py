@@ -25,7 +25,7 @@ _BATCH_KEY_CONTEXT: Final = b"batch key of namespace "
 
 
 def build_link_key(key: str, namespace: Namespace) -> str:
-    """Return the key below a home's `token/` that lists a token's shadow in a namespace."""
+    """Return the key, below `token/` in a token's home, that links the token to its shadow in `namespace`."""
     return f"parent/{key}/{key}{namespace.suffix}"
 
 
@@ -52,7 +52,7 @@ class TenantTokenStore(TokenStore):
         await tx.commit()
 
     def _get_batch_key(self) -> bytes | None:
-        """Derive the key from root's, so that a rekey replaces the keys of all namespaces without opening them."""
+        """Derive the batch token key from the root namespace's, so that a rekey need not open every namespace."""
         root_key = self._ancestors[0].get_checked("batch-key", bytes)
         context = _BATCH_KEY_CONTEXT + self.namespace.id.encode()
         return None if root_key is None else hmac.digest(root_key, context, "sha256")
@@ -64,10 +64,10 @@ class TenantTokenStore(TokenStore):
                 return entry if is_alive(entry, self.now()) else None
         return None
 
-    def _claim_owner(self, tx: Transaction, key: str) -> TokenEntry | None:
+    def _prepare_owning_token(self, tx: Transaction, key: str) -> TokenEntry | None:
         """Return the token itself, never its shadow, and write the shadow if the token is an ancestor's.
 
-        The caller raises unless the token is still valid, which discards the shadow.
+        If the token is no longer valid, the caller raises, which aborts the transaction and discards the shadow.
         """
         local_entry = tx.get_checked("id/" + key, decode_entry)
         if local_entry is not None and (local_entry.type != SHADOW or local_entry.revoked):

@@ -13,7 +13,7 @@ from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.services import NodeServices
 from strongroom_node.namespaces.boundary import Boundary
 from strongroom_node.namespaces.ledger import Ledger
-from strongroom_node.namespaces.links import TreeLinks
+from strongroom_node.namespaces.links import TreeDependencies
 from strongroom_node.namespaces.pipeline import TenantAdmission, TenantPipeline
 from strongroom_node.namespaces.scheduler import NamespaceScheduler
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, NamespaceStore, build_not_found_error
@@ -26,13 +26,13 @@ OPEN_NAMESPACES_MAX: Final = 1024
 
 
 class NamespaceRuntime:
-    """One open namespace: its components, and the objects that work on them. It stays open while it is in use."""
+    """One open namespace: its components, pipeline and mount manager. It stays open while it is in use."""
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         node = tree.node
-        links = TreeLinks(tree, lineage)
-        self.descendants = links.descendants
-        self.components = components = build_components(node, links)
+        deps = TreeDependencies(tree, lineage)
+        self.descendants = deps.descendants
+        self.components = components = build_components(node, deps)
         self.mount_manager = MountManager(components, node.move_statuses)
         self.logins = LoginProcessor(components)
         self.periodic = PeriodicRunner(
@@ -50,13 +50,13 @@ class NamespaceRuntime:
         self._is_evicted = False
 
     def release(self) -> None:
-        """Decrement the reference count. An evicted namespace is closed when it reaches 0."""
+        """Decrement the reference count. An evicted namespace is closed when the count reaches 0."""
         self.reference_count -= 1
         if self._is_evicted:
             self.evict()
 
     def evict(self) -> None:
-        """Close the engines now, and the rest once it is no longer in use. The stores remain usable."""
+        """Close the engines now, and the router and plugins once the namespace is unused. The stores remain usable."""
         self._is_evicted = True
         if self.reference_count:
             self.components.router.close_engines()
@@ -98,7 +98,8 @@ class NamespaceTree:
     def open(self, namespace_id: str) -> NamespaceRuntime:
         """Return a namespace, opening it if necessary. Raises NotFound or Sealed.
 
-        The next call may evict it. Use `keep_open` to route or to call engines after that, or after an `await`.
+        The next call to `open` may evict the namespace. Use `keep_open` if its router or engines are needed after
+        such a call, or after an `await`.
         """
         runtime = self._open_runtimes.get(namespace_id)
         if runtime is not None:
@@ -129,7 +130,10 @@ class NamespaceTree:
             runtime.release()
 
     def _evict_idle(self) -> None:
-        """Evict idle namespaces until one more fits. One in use stays: a second instance would not share its locks."""
+        """Evict idle namespaces until one more fits.
+
+        A namespace in use is never evicted, because a second instance of it would not share its locks.
+        """
         for _ in range(len(self._open_runtimes)):
             if len(self._open_runtimes) < self.open_max:
                 return

@@ -1,4 +1,4 @@
-"""Finds the descendants in which a caller has a permission, opening only those in whose groups it is a member."""
+"""Find the descendants in which a caller has a permission. Only those where the caller is in a group are opened."""
 
 from collections.abc import AsyncIterator
 
@@ -43,7 +43,7 @@ async def list_accessible_paths(
 
 
 def _resolve_entity(components: Components, entry: TokenEntry) -> ResolvedEntity | None:
-    """Return the caller's entity as a namespace sees it, or None if it has none."""
+    """Return the caller's entity as resolved in a namespace, or None if the token has no entity."""
     resolver = components.acl_resolver
     if isinstance(resolver, TenantACLResolver) and (memberships := resolver.list_memberships(entry)):
         return memberships[-1][2]

@@ -30,7 +30,7 @@ _METHODS_WITH_EMPTY_REPLY: Final = (
 
 
 def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any], Awaitable[object]]]:
-    """Declare a callback that takes no arguments."""
+    """Declare a callback that takes no arguments and replies with the result of `build_reply`."""
 
     async def handle(_: Empty) -> object:
         return build_reply()

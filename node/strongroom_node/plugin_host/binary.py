@@ -38,8 +38,8 @@ class PluginBinary:
 def open_verified(settings: HostSettings, binary: PluginBinary) -> int:
     """Return a descriptor of the verified executable, which the caller closes. Blocks. Raises PluginUnavailable.
 
-    Executing the descriptor, and not the path, makes it useless to replace the file after the check. Only the file's
-    permissions prevent a write to it in between.
+    The caller executes the descriptor instead of the path, so replacing the file after the check has no effect. Only
+    the file's permissions prevent an in-place write between the check and the execution.
     """
     if not settings.directory:
         raise PluginUnavailable(binary.name, "plugin_directory is not configured on this node")

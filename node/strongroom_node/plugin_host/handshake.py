@@ -1,4 +1,4 @@
-"""The start of go-plugin's protocol: the plugin's environment, its handshake line, and mutual TLS."""
+"""The handshake of HashiCorp's go-plugin protocol: the plugin's environment, its handshake line, and mutual TLS."""
 
 import base64
 import ssl
@@ -25,7 +25,7 @@ _DATABASE_COOKIE: Final = {"VAULT_DATABASE_PLUGIN": "926a0820-aea2-be28-51d6-83c
 _INHERITED_VARIABLES: Final = frozenset(
     {"LANG", "LANGUAGE", "TZ", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"}
 )
-"""The variables that a plugin inherits, in upper or lower case, besides `LC_*`. Others may hold a seal's key."""
+"""The variables that a plugin inherits, in upper or lower case, besides `LC_*`. Any other could hold a seal's key."""
 
 
 class HandshakeInvalid(ValueError):

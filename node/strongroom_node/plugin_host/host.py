@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 RESTART_BACKOFF: Final = Backoff(1.0, 30.0)
 
 STABLE_UPTIME_SECONDS: Final = 60.0
-"""A process that crashes after this time, or for the first time, is restarted without a delay."""
+"""Uptime after which a crashed process is restarted without backoff. A first crash has no backoff either."""
 
 PROCESSES_MAX: Final = 1024
 """The limit on a node's plugin processes. At 30 MB or more each, no normal deployment reaches it."""
@@ -47,7 +47,7 @@ class _StartFailure(NamedTuple):
 
 @dataclass(slots=True)
 class _ProcessUsage:
-    """The users of a process. `term` is the one in which it started, and None if it is only inspected."""
+    """The instances in a process. `term` is the result of `get_term` at its start, or None if `inspect` started it."""
 
     term: Hashable | None
     is_shared: bool = False
@@ -58,8 +58,9 @@ class _ProcessUsage:
 class PluginHost:
     """Starts plugins on demand. Constructing it starts and imports nothing.
 
-    `get_term` identifies the period in which this node has been the primary's active node, over the same state, without
-    interruption. It returns None on any other node. `describe_cluster` returns the cluster's name and ID.
+    `get_term` returns an opaque value that changes when this node becomes active again or its store is replaced. It
+    returns None unless this node is the primary site's active node.
+    `describe_cluster` returns the cluster's name and ID.
     """
 
     def __init__(
@@ -81,10 +82,13 @@ class PluginHost:
         self._reload_count = 0
 
     async def open(self, binary: PluginBinary, owner: str) -> PluginInstance:
-        """Return a new instance, in a shared process if possible. Raises NotActive or PluginUnavailable."""
+        """Return a new instance, in a shared process if possible. Raises NotActive or PluginUnavailable.
+
+        `owner` is the accessor of the mount that uses the instance.
+        """
         reload_count = self._reload_count
         instance = await self._open_instance(binary, owner)
-        if reload_count != self._reload_count:  # the reload missed it, and its binary may no longer be allowed
+        if reload_count != self._reload_count:  # a reload missed this instance, whose binary may now be disallowed
             await instance.close()
             raise PluginUnavailable(binary.name, "plugins were reloaded during startup; retry the request")
         return instance

@@ -20,11 +20,14 @@ CALL_TIMEOUT_SECONDS: Final = 60.0
 """The default deadline of a call. It is below `max_request_duration`, so that the error can name the plugin."""
 
 CLEANUP_TIMEOUT_SECONDS: Final = 2.0
-"""With the process's two exit timeouts, it stays below the timeout for closing an engine."""
+"""Timeout of the plugin's `Cleanup` or `Close` call.
+
+Together with the process's two exit timeouts, it stays below the timeout for closing an engine.
+"""
 
 
 class PluginInstance:
-    """A multiplex ID in a plugin process. `owner` is the accessor of the mount that uses it."""
+    """One backend or database connection in a plugin process. `owner` is the accessor of the mount that uses it."""
 
     def __init__(
         self,
@@ -45,7 +48,7 @@ class PluginInstance:
 
     @property
     def is_alive(self) -> bool:
-        """Return whether the instance is usable. A crash, a reload or the end of its term is final."""
+        """Return whether the instance is usable. After a crash, a reload or a new term, it never is again."""
         return not self._is_closed and self.process.is_running and self._is_term_current()
 
     async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- expiry starts a health check
@@ -60,7 +63,7 @@ class PluginInstance:
         return self._service_id
 
     async def close(self) -> None:
-        """Let the plugin release the instance's resources. The last instance stops the process. Idempotent."""
+        """Let the plugin release the instance's resources. Closing the last one stops the process. Idempotent."""
         if self._is_closed:
             return
         self._is_closed = True

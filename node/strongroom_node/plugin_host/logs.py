@@ -14,7 +14,7 @@ LINES_PER_SECOND_MAX: Final = 100
 LINE_BYTES_MAX: Final = 16 << 10
 
 FLOOD_DELAY_SECONDS: Final = 0.01
-"""The delay after each chunk that exceeds the rate. The plugin then blocks on its pipe, and the node stays idle."""
+"""The delay after each chunk that exceeds the rate. The plugin then blocks on its pipe, which spares the node's CPU."""
 
 _LEVELS: Final = {"info": "info", "warn": "warning", "error": "error", "debug": "debug", "trace": "debug"}
 

@@ -1,4 +1,4 @@
-"""The messages with which the node starts and identifies a plugin, by their field numbers in the Go SDK."""
+"""The protobuf messages that start and identify a plugin. Each field is annotated with its number in the Go SDK."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -8,12 +8,12 @@ Callbacks = Mapping[str, tuple[type, Callable[[Any], Awaitable[object]]]]
 """The methods that a plugin may call: for each full name, the type of its message and its handler."""
 
 BACKEND_KINDS = {1: "secret", 2: "auth"}
-"""The results of `Backend.Type`."""
+"""The kind of backend for each number that `Backend.Type` returns."""
 
 
 @dataclass
 class ConnInfo:
-    """Announces a socket with callbacks to the plugin's broker."""
+    """Tells the plugin's go-plugin broker the address of a socket on which the node serves callbacks."""
 
     service_id: Annotated[int, 1] = 0
     network: Annotated[str, 2] = ""
@@ -30,7 +30,7 @@ class StdioData:
 
 @dataclass
 class SetupArgs:
-    """Creates a backend, with the broker's ID of its callbacks."""
+    """The arguments that create a backend. `broker_id` is the `service_id` under which its callbacks are served."""
 
     broker_id: Annotated[int, 1] = 0
     config: Annotated[dict[str, str], 2] = field(default_factory=dict)

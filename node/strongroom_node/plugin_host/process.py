@@ -33,7 +33,7 @@ T = TypeVar("T")
 START_TIMEOUT_SECONDS: Final = 30.0
 HEALTH_TIMEOUT_SECONDS: Final = 5.0
 EXIT_TIMEOUT_SECONDS: Final = 1.0
-"""The time for a voluntary exit, and then for the supervisor's cleanup. Sealing waits for both."""
+"""The timeout for the plugin's graceful exit, and again for the supervisor's cleanup. Sealing may take the sum."""
 
 CALLS_MAX: Final = 512
 """The limit on calls in flight to one process. It bounds the memory that a hanging plugin can hold."""
@@ -69,7 +69,7 @@ class PluginProcess:
     # --- start
 
     def spawn(self, executable: int, tmpdir: str) -> None:
-        """Start the supervisor, which executes the descriptor. Raises PluginUnavailable."""
+        """Start the supervisor, which runs the file descriptor `executable`. Raises PluginUnavailable."""
         try:
             with ExitStack() as resources, ExitStack() as child_ends:
                 self._directory = os.path.realpath(tempfile.mkdtemp(prefix="plugin-", dir=tmpdir or None))
@@ -154,7 +154,7 @@ class PluginProcess:
                 await self._output.relay(stream, chunk)
 
     async def _relay_stdio(self, channel: PluginChannel) -> None:
-        """Relay what the plugin prints after its handshake. It would block if nothing read that."""
+        """Relay what the plugin prints after its handshake. The plugin would block if this stream were not read."""
         with suppress(Internal):
             await channel.receive_stream(
                 "/plugin.GRPCStdio/StreamStdio",
@@ -195,7 +195,7 @@ class PluginProcess:
         return self._health_check
 
     async def _kill_unless_healthy(self, channel: PluginChannel) -> None:
-        """Kill a process that hangs as a whole. One slow handler must not fail the requests of other mounts."""
+        """Kill the process if it fails a health check. One slow call is no reason: other mounts may share it."""
         try:
             async with asyncio.timeout(HEALTH_TIMEOUT_SECONDS):
                 await channel.call("/grpc.health.v1.Health/Check", TextMessage("plugin"), Empty)
@@ -245,7 +245,7 @@ class PluginProcess:
             if was_running and self._channel is not None:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(EXIT_TIMEOUT_SECONDS):
-                        with suppress(Internal):  # it closes the connection instead of responding
+                        with suppress(Internal):  # the plugin closes the connection instead of responding
                             await self._channel.call("/plugin.GRPCController/Shutdown", Empty(), Empty)
                         await asyncio.wait([self._exit_task])
         finally:
@@ -261,7 +261,7 @@ class PluginProcess:
             self._control_socket.shutdown(socket.SHUT_WR)
 
     def _kill_group(self) -> None:
-        if self._supervisor.returncode is None:  # until it is reaped, its ID cannot name another group
+        if self._supervisor.returncode is None:  # until the supervisor is reaped, its PID cannot be reused
             with suppress(ProcessLookupError):
                 os.killpg(self._supervisor.pid, signal.SIGKILL)
 
@@ -280,7 +280,7 @@ class PluginProcess:
             while self._supervisor.poll() is None:  # noqa: ASYNC110 -- takes a millisecond after SIGKILL
                 await asyncio.sleep(0.002)
             await self._tasks.stop()
-            with suppress(OSError):  # the reason for a crash is in its last lines
+            with suppress(OSError):  # the reason for a crash is in the last lines of stderr
                 await self._output.relay("stderr", self._stderr.recv(_CHUNK_BYTES) + b"\n")
         finally:
             self._kill_group()

@@ -25,7 +25,7 @@ from strongroom_storage.errors import StorageError
 T = TypeVar("T")
 
 MESSAGE_BYTES_MAX: Final = 32 << 20
-"""The limit for a message from a plugin, which equals the default `max_request_size`."""
+"""The maximum size of a message from a plugin. It equals the default `max_request_size`."""
 
 
 class _MessageTooLarge(Exception):

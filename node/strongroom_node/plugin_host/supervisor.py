@@ -1,9 +1,9 @@
 """The parent process of one plugin, which kills the plugin's process group when the node exits or stops it.
 
-The node runs this file as a script, with the plugin's verified descriptor and its temporary directory as arguments.
-Standard input is a socket to the node: it delivers the command line and the environment, takes the plugin's exit code,
-and closes when the plugin must stop. A parent-death signal alone would miss the plugin's children, and the kernel
-clears it for a file with capabilities, which Vault's manual recommends for `mlock`.
+The node runs this file as a script, with two arguments: a file descriptor of the verified binary, and the plugin's
+temporary directory. Standard input is a socket to the node. The node sends the command line and the environment on it,
+receives the plugin's exit code, and closes it to stop the plugin. A parent-death signal alone would miss the plugin's
+children. The kernel also clears that signal for a binary with file capabilities, which Vault recommends for `mlock`.
 """
 
 import ctypes
@@ -45,7 +45,7 @@ def supervise(executable: int, directory: str) -> None:
     """Run the plugin until it or the node exits, then remove its directory and kill this process group."""
     try:
         libc = ctypes.CDLL(None)
-        # The node is not dumpable, so reading its memory needs this capability. Only root has it, and may drop it.
+        # The node is not dumpable, so reading its memory needs CAP_SYS_PTRACE. Only root has it, and may drop it.
         libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_PTRACE, 0, 0, 0)
         libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
         arguments, environment = json.loads(sys.stdin.buffer.readline())

@@ -42,14 +42,14 @@ _ACL_BYTES: Final = 500
 _DENIAL_BYTES: Final = 1200
 _DENIAL_BYTES_PER_CHARACTER: Final = 50
 _PARSED_BYTES_PER_CHARACTER: Final = 12
-"""The measured memory of an ACL, of a denial with its regular expression, and of a parsed policy with its text."""
+"""Measured memory sizes: an ACL, a `WildcardDenial` with its regular expression, a parsed policy with its text."""
 
 _ROOT: Final = Decision(allowed=True, is_root=True, sudo=True, granting_policies=(ROOT_POLICY,))
 _HELP: Final = Decision(allowed=True)
 _NOT_ALLOWED: Final = Decision(allowed=False)
 _NO_DATA: Final[dict[str, Any]] = {}
 _NO_FIELDS: Final[dict[str, Field]] = {}
-_NO_POLICIES: Final[dict[str, "ACL"]] = {}
+_NO_CONDITIONAL_ACLS: Final[dict[str, "ACL"]] = {}
 _EMPTY_TABLE: Final = RuleTable(())
 
 
@@ -62,10 +62,10 @@ class ACL:
 
     __slots__ = (
         "_acls_by_spelling",
+        "_can_use_fast_path",
         "_conditional_acls",
         "_denials",
         "_exact",
-        "_is_plain",
         "_own",
         "_own_exact",
         "_own_wildcards",
@@ -82,21 +82,21 @@ class ACL:
         denials: tuple[WildcardDenial, ...] = (),
         *,
         is_root: bool = False,
-        conditional: Mapping[str, "ACL"] = _NO_POLICIES,
+        conditional: Mapping[str, "ACL"] = _NO_CONDITIONAL_ACLS,
     ) -> None:
-        """Combine the tables. `conditional` has the rules of each policy with conditions; `_build_acl` derives it."""
+        """Combine the tables. `conditional` maps each policy with conditions to its own ACL; see `_build_acl`."""
         self.is_root = is_root
         expiries = (shared.expires_at, own.expires_at, *(denial.expires_at for denial in denials))
         self.expires_at: float = min((expiry for expiry in expiries if expiry), default=0.0)
         """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
         self._conditional_acls = conditional
-        self._is_plain = not (denials or conditional)
+        self._can_use_fast_path = not (denials or conditional)
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
         self._acls_by_spelling: dict[Spelling, ACL] = {}
         self.on_growth: Callable[[int], None] | None = None
-        """Called with the bytes that a new spelling adds. A cache that retains this ACL sets it."""
+        """Called with the size in bytes of each newly compiled spelling. Set by the cache that holds this ACL."""
 
     @property
     def own_bytes(self) -> int:
@@ -173,7 +173,7 @@ class ACL:
         if self.is_root:
             return _ROOT
         permission = self._own_exact.get(path) or self._exact.get(path)
-        if not self._is_plain or path[-1:] == "/" or path[:1] == "/":
+        if not self._can_use_fast_path or path[-1:] == "/" or path[:1] == "/":
             permission = self.find_permission(operation, path)
             if self._conditional_acls and permission is not None and operation is not Operation.HELP:
                 decision = permission.decisions.get(operation) or permission.check(
@@ -288,7 +288,7 @@ def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[
     for policy in dict.fromkeys((*shared.conditional, *own.list_conditional_policies())):
         base = shared.conditional.get(policy) or shared.select_policy(policy)
         conditional[policy] = ACL(base, own.select_policy(policy, base) if own.rules else _EMPTY_TABLE)
-    return ACL(shared, own, denials, conditional=conditional or _NO_POLICIES)
+    return ACL(shared, own, denials, conditional=conditional or _NO_CONDITIONAL_ACLS)
 
 
 def _choose_list_rule(with_slash: Entry | None, without_slash: Entry | None) -> Entry | None:

@@ -20,13 +20,13 @@ LOOKUPS_BYTES_MAX: Final = 64 << 20
 """The budget for lookups that are cheap to repeat: which of a token's policies exist, and the ACLs of guests."""
 
 DERIVED_BYTES_MIN: Final = 48 << 20
-"""A set's per-caller and per-spelling ACLs are evicted above this size: 10,000 entities with the `default` policy."""
+"""The minimum budget for one policy set's per-caller and per-spelling ACLs: 10,000 entities with `default`."""
 
 INLINE_CHARACTERS_MAX: Final = 16 << 10
 """Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
 
 _NAME_BYTES: Final = 150
-"""The memory of a name in a cache key without its characters, including its part of the entry."""
+"""The memory overhead of one policy name in a cache key, including its share of the cache entry."""
 
 
 class Offload(Protocol):
@@ -51,7 +51,7 @@ class StoredPolicy:
         self.policy: Policy | None = None
 
     def parse(self) -> Policy:
-        """Return the parsed policy. Raises PolicyInvalid if another version with a different syntax wrote it."""
+        """Return the parsed policy. Raises PolicyInvalid if a release with a different syntax stored the text."""
         if self.policy is None:
             self.policy = parse_policy(self.name, self.text)
         return self.policy
@@ -76,7 +76,7 @@ class _CachedSet:
         self.generation = generation
         """The latest generation of the store at which the policies were found unchanged."""
         self.acls: dict[str, tuple[IdentityContext | None, ACL]] = {}
-        """By entity ID; "" if the rules do not depend on the caller."""
+        """Each caller's identity and ACL, by entity ID. The key is "" if the rules do not depend on the caller."""
         self.derived_bytes = 0
         """The memory of `acls` and of the tables for other spellings."""
 
@@ -102,7 +102,7 @@ class ACLCache:
         self._tenant = tenant
         self._sets: dict[tuple[str, ...], _CachedSet] = {}
         self._existing_names: dict[tuple[str, ...], tuple[int, tuple[str, ...]]] = {}
-        """Maps a list of names that includes an unknown policy to a generation and its key in `_sets`."""
+        """For each list that names an unknown policy: the generation of the lookup, and the names that exist."""
         self._compile_lock = asyncio.Lock()
 
     def get_acl(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, inline: bool = True) -> ACL:

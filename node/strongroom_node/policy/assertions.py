@@ -17,7 +17,7 @@ from strongroom_node.policy.template import AliasContext, GroupContext, Identity
 from strongroom_node.sdk.request import LISTS, Operation
 
 EXPLAINED_FAILURES_MAX: Final = 100
-"""An explanation visits every rule, so further failures are reported without one."""
+"""The maximum number of failures that are reported with an explanation. Each explanation visits every rule."""
 
 _OPERATIONS: Final = {
     **{name: (Operation(name),) for name in ("read", "list", "scan", "create", "update", "patch", "delete")},
@@ -107,12 +107,12 @@ def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[
                 test_location = {"file": test.file, "line": test.line, "test": test.name}
                 failures.append({**test_location, "expected": expected, "request": text, "summary": summary})
     report = {"tests": len(tests), "assertions": assertion_count, "failures": failures}
-    warnings = _warn_of_api_prefix(tests, policies)
+    warnings = _list_api_prefix_warnings(tests, policies)
     return {**report, "warnings": warnings} if warnings else report
 
 
-def _warn_of_api_prefix(tests: list[_Test], policies: Mapping[str, Policy]) -> list[str]:
-    """Warn of paths that were copied from a URL: every policy denies them. A mount may be named `v1/`, though."""
+def _list_api_prefix_warnings(tests: list[_Test], policies: Mapping[str, Policy]) -> list[str]:
+    """Return a warning for each path that was copied from a URL, unless a policy has rules for a mount named `v1/`."""
     if any(rule.path.startswith("v1/") for policy in policies.values() for rule in policy.rules):
         return []
     return [

@@ -108,7 +108,7 @@ path "*" {
     capabilities = ["deny"]
 }
 """
-"""Replaces a policy whose deny rules are lost. Unlike any other rule, it also wins over more specific ones."""
+"""The text that replaces a policy which a takeover cannot convert. Its deny rule wins even over more specific rules."""
 
 BUILTIN_TEXTS: Final = {
     "default": DEFAULT_TEXT,

@@ -30,7 +30,7 @@ BITS: Final = {
     "subscribe": SUBSCRIBE,
     "recover": RECOVER,
 }
-"""Vault's names, and OpenBao's `scan`."""
+"""The bit of each capability, by its name in Vault. `scan` comes from OpenBao."""
 
 LEGACY_POLICIES: Final = {
     "deny": DENY,

@@ -15,7 +15,7 @@ from strongroom_node.policy.rules import ControlGroup, Factor
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 _SELF_AUTHORIZATION_KEYS: Final = ("self_auth_allowed", "self_authorization")
-"""The name in OpenBao's parser, and the name in its design document."""
+"""Two keys for one setting: the first is from OpenBao's parser, the second from OpenBao's design document."""
 _GROUP_KEYS: Final = frozenset({"ttl", "factor", *_SELF_AUTHORIZATION_KEYS})
 _FACTOR_KEYS: Final = frozenset({"controlled_capabilities", "identity"})
 _IDENTITY_KEYS: Final = frozenset({"group_names", "group_ids", "approvals"})
@@ -37,7 +37,7 @@ def parse_names(body: hcl.ObjectValue, key: str) -> tuple[str, ...]:
 
 
 def parse_control_group(body: hcl.ObjectValue) -> ControlGroup | None:
-    """Return the control group of a path block; several stanzas all apply. Raises ConditionInvalid."""
+    """Return the control group of a path block, merged from all of its stanzas. Raises ConditionInvalid."""
     groups = [_parse_group(stanza) for stanza in _iter_objects(_read_value(body, "control_group"), "control_group")]
     if not groups:
         return None

@@ -14,8 +14,8 @@ PLACEHOLDER: Final = "\0"
 class WildcardDenial:
     """A deny rule that matches any segment in the position of its template.
 
-    Its priority for a path is the one it would have for a caller whose template value is that path's segment. No choice
-    of value therefore grants more access than another.
+    The rule's priority is computed as if the template had rendered to the segment in the request path. A caller
+    therefore cannot gain access by choosing a value that is unsafe in a path.
     """
 
     __slots__ = ("_expression", "_is_prefix", "_parts", "expires_at", "pattern", "permission")

@@ -22,7 +22,7 @@ from strongroom_node.sdk.names.spelling import Spelling
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.sdk.request import Operation
 
-_ANY_CAPABILITY: Final = PathRule("", capability.READ)
+_DUMMY_RULE: Final = PathRule("", capability.READ)
 
 
 class Reason(StrEnum):
@@ -31,7 +31,7 @@ class Reason(StrEnum):
     ROOT = "root"
     GRANTED = "granted"
     NEEDS_APPROVAL = "needs_approval"
-    """The request may need MFA too."""
+    """The request needs the approval of a control group, and possibly MFA too."""
     NEEDS_MFA = "needs_mfa"
     NO_RULE = "no_rule"
     MISSING_CAPABILITY = "missing_capability"
@@ -145,7 +145,7 @@ def explain(
     else:
         reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
-    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # an exact rule could bypass them
+    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # a new rule could bypass conditions
     condition_rules = _select_condition_rules(canonical_acl, query, matching_rules)
     expiries = _find_next_expiry_by_pattern(policies, query, identity, now) if is_fixable else {}
     explanation = Explanation(
@@ -180,7 +180,7 @@ def _compute_required_bits(query: Query) -> int:
 
 
 def _find_violation(permission: Permission, query: Query) -> Violation | None:
-    """Check the constraints for the first operation; create and update have the same ones."""
+    """Return the constraint that the first operation violates, if any. Create and update have the same constraints."""
     wrap_ttl = query.wrap_ttl
     return permission.find_violation(query.operations[0], query.parameters, wrap_ttl, wrap_ttl > 0, query.fields)
 
@@ -230,8 +230,8 @@ def matches_pattern(pattern: str, operation: Operation, path: str) -> bool:
     if PLACEHOLDER in pattern:
         return ACL(RuleTable(()), denials=(WildcardDenial(pattern),)).find_permission(operation, path) is not None
     if not path.startswith(pattern.partition("+")[0].removesuffix("*")):
-        return False  # true of most rules, and much cheaper than compiling them
-    return ACL(RuleTable([("", pattern, _ANY_CAPABILITY)])).find_permission(operation, path) is not None
+        return False  # most rules fail this check, which is much cheaper than compiling them
+    return ACL(RuleTable([("", pattern, _DUMMY_RULE)])).find_permission(operation, path) is not None
 
 
 def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiries: Mapping[str, float]) -> str:
@@ -264,7 +264,7 @@ def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiri
 def _find_next_expiry_by_pattern(
     policies: Iterable[Policy], query: Query, identity: IdentityContext | None, now: float
 ) -> dict[str, float]:
-    """Return, by pattern, the next time at which one of its rules expires."""
+    """Map each pattern to the next time at which a rule with that pattern expires."""
     expiries: dict[str, float] = {}
     for _, pattern, rule in _render_patterns(policies, identity):
         if pattern is not None and rule.expires_at > now:

@@ -17,13 +17,13 @@ class Access(StrEnum):
 
     ALLOWED = "allowed"
     CONSTRAINED = "constrained"
-    """Only with certain parameters or wrapping."""
+    """Allowed only with certain parameters or response wrapping."""
     NEEDS_APPROVAL = "needs_approval"
     NEEDS_MFA = "needs_mfa"
     TEMPLATED = "templated"
-    """Only with certain identities."""
+    """Allowed only for the identities for which a templated rule matches."""
     OVERRIDDEN = "overridden"
-    """One of the policies may allow the request, but together, or with this identity, they do not."""
+    """Denied for this combination of policies and identity, although one of the policies alone may allow it."""
 
 
 def reduce_policy(policy: Policy, query: Query) -> Policy:
@@ -64,7 +64,7 @@ def _decide_operation(acl: ACL, query: Query, operation: Operation) -> Access | 
 def decide_access(
     policies: Sequence[Policy], query: Query, identity: IdentityContext | None, now: float
 ) -> Access | None:
-    """Return the access that reduced policies give to any operation of a query, or None if they give none.
+    """Return the widest access to any operation of a query, or None. `policies` come from `reduce_policy`.
 
     Without `identity`, a templated rule is assumed to match for some callers.
     """

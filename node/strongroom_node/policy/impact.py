@@ -20,7 +20,7 @@ class Effect(StrEnum):
 
 
 def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> bool | dict[str, Any]:
-    """Return whether a request is granted, or the constraints on its parameters or wrapping that decide.
+    """Return whether a request is granted. If that depends on its parameters or wrapping, return the constraints.
 
     A granted request may still need approval or MFA; see `find_conditions`.
     """
@@ -54,7 +54,7 @@ def _collect_conditions(acl: ACL, query: Query) -> set[object]:
 
 
 def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -> Effect | None:
-    """Return the effect on a query of one operation, or None if there is none.
+    """Return the effect of a policy change on a query that has one operation, or None if nothing changes.
 
     `was_allowed` is the recorded decision. It is used as the old decision if that depends on constraints. A new
     need for approval or MFA counts as a denial, because the request no longer succeeds as it was sent.
@@ -76,7 +76,7 @@ def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -
 
 
 def assess_denial_change(before: ACL, after: ACL, path: str) -> Effect | None:
-    """Return the effect on a path that needs no policy, but that a `deny` forbids."""
+    """Return the effect of a policy change on a path that is allowed unless a `deny` rule matches it."""
     old, new = (acl.check(Operation.UPDATE, path).capability_bits & capability.DENY for acl in (before, after))
     return None if old == new else Effect.DENIED if new else Effect.ALLOWED
 
@@ -95,7 +95,7 @@ def _group_rules(policies: Iterable[Policy]) -> dict[tuple[str, str], list[PathR
     return groups
 
 
-def distinguishes_below(pattern: str, prefix: str) -> bool:
+def may_match_prefix_partially(pattern: str, prefix: str) -> bool:
     """Return whether a rule may match some paths with a prefix, but not all of them."""
     literal = pattern.partition("+")[0].partition("{{")[0].removesuffix("*")
     if pattern == literal + "*" and prefix.startswith(literal):

@@ -24,7 +24,7 @@ _INVALID: Final = object()
 
 
 class Violation(NamedTuple):
-    """The constraint that denies a request, by its key in the policy, and the offending parameter if there is one."""
+    """The policy key of the constraint that denies a request, and the offending parameter if there is one."""
 
     constraint: str
     parameter: str = ""
@@ -67,7 +67,7 @@ def find_violation(
 
 
 class _Parameter:
-    """A value of a request, parsed once for the comparison with any number of a policy's values."""
+    """The value of a request parameter, parsed once so that it can be compared with many policy values."""
 
     __slots__ = ("_field", "_folded_texts", "_parsed", "_value")
 

@@ -19,7 +19,7 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 _TOP_KEYS: Final = frozenset({"name", "path"})
 _CONDITION_KEYS: Final = frozenset({"control_group", "mfa_methods", "subscribe_event_types"})
 _COMMON_KEYS: Final = frozenset({"capabilities"})
-"""The only key of most rules, which lets the parser skip parameters, TTLs and limits."""
+"""The keys of a typical rule. If a rule has no others, the parser skips parameters, TTLs and limits."""
 _PATH_KEYS: Final = frozenset(
     {
         "comment",
@@ -142,15 +142,15 @@ def _add_conditions(rule: PathRule, body: hcl.ObjectValue, warnings: list[str]) 
     try:
         rule = replace(rule, mfa_methods=parse_names(body, "mfa_methods"))
     except ConditionInvalid as error:
-        return _deny_rule(rule, str(error), warnings)
+        return _convert_to_deny_rule(rule, str(error), warnings)
     try:
         rule = replace(rule, control_group=parse_control_group(body))
     except ConditionInvalid as error:
-        return _deny_rule(rule, f"control_group is invalid ({error})", warnings)
+        return _convert_to_deny_rule(rule, f"control_group is invalid ({error})", warnings)
     return rule
 
 
-def _deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> PathRule:
+def _convert_to_deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> PathRule:
     """Turn a rule whose condition cannot be enforced into a deny rule.
 
     If the rule were merely dropped, another policy or a broader pattern would grant the access without the condition.

@@ -11,10 +11,10 @@ from strongroom_node.sdk.errors import format_multierror
 
 LENGTH_MIN: Final = 4
 LENGTH_MAX: Final = 100
-"""The bounds Vault sets."""
+"""The limits on the length of a password, as in Vault."""
 CHARSET_MAX: Final = 65_536
 _ATTEMPTS_MAX: Final = 64
-"""Random attempts before a password is constructed to satisfy the rules. Reasonable policies need only a few."""
+"""The number of random candidates to try before a password is built rule by rule. Typical policies need only a few."""
 
 
 class PasswordPolicyInvalid(ValueError):

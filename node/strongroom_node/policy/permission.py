@@ -20,7 +20,7 @@ _PAGED_OPERATIONS: Final = frozenset({Operation.LIST, Operation.SCAN})
 
 _PERMISSION_BYTES: Final = 1000
 _PARAMETER_BYTES: Final = 700
-"""The measured memory of a permission with its index entries, and of the values of one parameter while they are few."""
+"""Measured memory sizes: a permission with its index entries, and one parameter with a short list of values."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class Permission:
     allowed_parameters: dict[str, deque[Any]] = field(default_factory=dict)
     denied_parameters: dict[str, deque[Any]] = field(default_factory=dict)
     required_parameters: dict[str, None] = field(default_factory=dict)
-    """An ordered set of names. Thousands of rules may each add to it, and to the allowed and denied parameters."""
+    """An ordered set of names. Like the two fields above, it is mutable because thousands of rules may be merged."""
     min_wrapping_ttl: float = 0.0
     max_wrapping_ttl: float = 0.0
     page_limit: int = 0
@@ -208,7 +208,7 @@ class Permission:
         return None
 
     def _is_page_permitted(self, data: dict[str, Any]) -> bool:
-        """Check `limit` against the page limit. If omitted and not required, the response is truncated instead."""
+        """Check `limit` against the page limit. If an optional `limit` is omitted, the response is truncated later."""
         if not self.page_limit:
             return True
         limit = data.get("limit")

@@ -22,7 +22,7 @@ EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
 """The priority of a rule without wildcards."""
 
 BLOCK_RULES: Final = 4096
-"""Rules that are indexed together. Each distinct segment stores a set, so one block would need quadratic memory."""
+"""The maximum number of rules per `_Block`. Each distinct segment has a bit set, so a block's memory is quadratic."""
 
 _LEVEL_BYTES: Final = 300
 _SEGMENT_BYTES: Final = 200
@@ -127,7 +127,7 @@ class _Block:
 
 
 class SegmentRules:
-    """All segment rules of a table, by their written pattern."""
+    """An index of all rules with `+` in one rule table."""
 
     __slots__ = ("_blocks", "_first_segments", "size_bytes")
 

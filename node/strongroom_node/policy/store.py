@@ -37,10 +37,10 @@ from strongroom_storage.view import StorageView
 __all__ = ["INLINE_CHARACTERS_MAX", "PolicyNotCompiled", "PolicyStore", "StoredPolicy"]
 
 PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
-"""About a thousand times the size of a typical password policy, which may be parsed again for each password."""
+"""The maximum length of a password policy, which may be parsed for each password. It is 1,000 times the typical one."""
 
 _CONDITIONS_FORMAT: Final = 4
-"""Nodes that do not support this format ignore a rule's conditions, and would grant it unconditionally."""
+"""The format that introduced conditions. Older nodes ignore them, and would grant the access unconditionally."""
 
 _BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
 
@@ -70,7 +70,7 @@ class PolicyStore:
         self._generator = PasswordGenerator(random_bytes)
         self.offload = offload
         get_generation = partial(scope.generation, "policy")
-        load_policies = partial(_load_policies, self._view, has_root=has_root)  # a method would create a cycle
+        load_policies = partial(_load_policies, self._view, has_root=has_root)  # avoids a reference cycle
         cache = ACLCache(load_policies, get_generation, now, budgets or PolicyCacheBudgets(), offload, tenant)
         self.get_acl = cache.get_acl
         self.precompile = cache.precompile

@@ -93,7 +93,7 @@ class RuleTable:
     def select_policy(self, policy: str, base: "RuleTable | None" = None) -> "RuleTable":
         """Compile the rules that decide whether a policy's conditions apply: its own, and those of `default`.
 
-        Without the latter, a condition on `*` would also apply to the token's own lookup, renewal and unwrapping.
+        Without `default`, a condition on `*` would also apply to the token's own lookup, renewal and unwrapping.
         """
         return RuleTable((resolved for resolved in self.rules if resolved[0] in (policy, _DEFAULT_POLICY)), base=base)
 
@@ -168,7 +168,7 @@ class RuleTable:
 
 
 def _is_segment_pattern(path: str) -> bool:
-    """As in Vault, a segment that merely starts with `+` also makes this a segment rule, but matches literally."""
+    """Return whether any segment starts with `+`. As in Vault, `+a` counts, although it matches literally."""
     return path == "+" or "/+" in path or path.startswith("+/")
 
 

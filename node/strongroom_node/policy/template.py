@@ -11,7 +11,7 @@ from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 
 _CONTEXT_BYTES: Final = 300
 _STRING_BYTES: Final = 70
-"""The memory of a context with its ID and name, and of a string in a mapping without its characters."""
+"""Memory sizes: a context with its ID and name, and the overhead of one string in a metadata mapping."""
 
 
 class TemplateInvalid(ValueError):
@@ -88,7 +88,7 @@ def render_rules(
 
     As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
     is dropped, and a deny rule matches any segment in that position. A rule with conditions then denies too, because a
-    broader rule would grant without them.
+    broader rule would otherwise grant the access without those conditions.
     """
     rendered: list[ResolvedRule] = []
     denials: list[WildcardDenial] = []
@@ -103,7 +103,7 @@ def render_rules(
 
 
 def render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:
-    """Render a path, with `PLACEHOLDER` for each value with a special path character. Return None if one is missing."""
+    """Render a path, replacing each unsafe value with `PLACEHOLDER`. Return None if a value is missing."""
     first, *chunks = path.split("{{")
     parts = [first]
     for fragment in chunks:

@@ -1,4 +1,4 @@
-"""Decide which names a tool may show to an ACL. No I/O. See ADR 0051."""
+"""Decide which secret names a caller may see in a response, according to its ACL. No I/O. See ADR 0051."""
 
 from enum import IntEnum
 from typing import Final
@@ -12,7 +12,7 @@ ANY_NAME: Final = "\x00"
 
 _READ: Final = Operation.READ
 _CACHED_FOLDERS_MAX: Final = 1024
-"""Above the number of folders in the longest name."""
+"""The size of the cache of LIST decisions. It exceeds the number of folders in the longest secret name."""
 
 
 class Visibility(IntEnum):

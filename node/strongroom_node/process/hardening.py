@@ -35,7 +35,7 @@ def raise_file_limit() -> int:
 def unlock_file_mappings(directory: Path) -> int:
     """Unlock the memory maps of files under a directory, and return their number.
 
-    They hold only ciphertext and may be larger than memory.
+    These maps need no `mlock`: they hold only ciphertext, and may be larger than memory.
     """
     prefix = f"{directory.resolve()}/"
     libc = load_libc()
@@ -49,7 +49,7 @@ def unlock_file_mappings(directory: Path) -> int:
 
 
 async def keep_file_mappings_unlocked(directory: Path) -> None:
-    """Unlock the maps periodically, because they grow. Runs until canceled."""
+    """Call `unlock_file_mappings` periodically, because the maps grow. Runs until canceled."""
     while True:
         unlock_file_mappings(directory)
         await asyncio.sleep(UNLOCK_INTERVAL_SECONDS)

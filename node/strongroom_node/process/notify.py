@@ -12,7 +12,7 @@ from typing import Final
 
 READY: Final = "READY=1"
 STOPPING: Final = "STOPPING=1"
-_VARIABLE: Final = "NOTIFY_SOCKET"
+_SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
 
 
 def build_reloading_message() -> str:
@@ -22,7 +22,7 @@ def build_reloading_message() -> str:
 
 def notify(state: str, environ: Mapping[str, str] = os.environ) -> None:
     """Send one notification datagram without blocking, and ignore errors."""
-    path = environ.get(_VARIABLE, "")
+    path = environ.get(_SOCKET_VARIABLE, "")
     if not path.startswith(("/", "@")):
         return
     address = f"\0{path[1:]}" if path.startswith("@") else path  # an abstract socket has no file

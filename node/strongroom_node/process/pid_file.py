@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 _FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-"""No O_TRUNC: others may be able to write to the directory, so the file is checked before it is truncated."""
+"""The `open` flags. O_TRUNC is omitted because another user may have replaced the file, so it is checked first."""
 
 
 class PidFile:

@@ -5,7 +5,7 @@ import sys
 from typing import Final
 
 GC_THRESHOLDS: Final = (20_000, 20, 50)
-"""Requests create almost no cycles, so the collector runs less often than Python's default of every 700 objects.
+"""The arguments of `gc.set_threshold`, far above Python's default of 700, because requests create almost no cycles.
 
 Together with `gc.freeze`, this saves 1 to 8 % of a 20 us KV read, and avoids full collections that stall all requests.
 """
@@ -13,7 +13,7 @@ Together with `gc.freeze`, this saves 1 to 8 % of a 20 us KV read, and avoids fu
 SWITCH_INTERVAL_SECONDS: Final = 0.0005
 """How long a thread may hold the GIL while the event loop waits for it; Python's default is ten times as long.
 
-Threads run syncs on slow disks, and create and unpack snapshots, concurrently with requests. In a measurement, the
+While requests are served, threads call fsync on slow disks, and create and unpack snapshots. In a measurement, the
 slowest of 1,500 reads took 7 ms instead of 70.
 """
 

@@ -12,7 +12,7 @@ BUCKET_COUNT: Final = 1 << 17
 """The number of buckets. Two clients that collide reset each other's count, which can only favor them."""
 
 _WINDOW: Final = Struct("=Qddd")
-"""A window: owner hash, start time, requests used, and the time a block expires. Times are in seconds."""
+"""The layout of a bucket: hash of client and quota, window start, request count, block expiry. Times are in seconds."""
 
 TABLE_BYTES: Final = BUCKET_COUNT * _WINDOW.size
 
@@ -80,7 +80,7 @@ class RateLimits:
         return next((other for other in others if other.name != rule.name and other.role == rule.role), None)
 
     def _select_rule(self, role: str, path: str) -> None:
-        """Select the rule with the first name, so that all processes agree whatever their order of changes."""
+        """Choose which rule applies to a role and path. The lowest name wins, so that all processes agree."""
         if candidates := self._by_target[role, path]:
             self._by_role.setdefault(role, {})[path] = candidates[min(candidates)]
             return
@@ -102,7 +102,7 @@ class RateLimits:
         return len(self._by_role) > 1
 
     def find_most_specific(self, path: str, role: str = "", namespace_path: str = "") -> RateLimit | None:
-        """Return the most specific quota for a path from root. For a login, a quota for its role takes precedence.
+        """Return the most specific quota for a path that includes its namespace. A quota for a login's role wins.
 
         A quota for an ancestor of the request's namespace applies only if it is inheritable.
         """
@@ -148,10 +148,10 @@ class RateLimitBuckets:
     def count_request(self, rule: RateLimit, client: str, now: float) -> RateLimitDecision:
         """Count one request of `client` under `rule`."""
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
-        owner_hash = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
-        offset = owner_hash % BUCKET_COUNT * _WINDOW.size
+        client_hash = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
+        offset = client_hash % BUCKET_COUNT * _WINDOW.size
         stored_hash, window_start, request_count, blocked_until = _WINDOW.unpack_from(self._table, offset)
-        if stored_hash != owner_hash:
+        if stored_hash != client_hash:
             window_start, request_count, blocked_until = now, 0.0, 0.0
         if now >= window_start + rule.interval or now < window_start:
             window_start, request_count = now, 0.0
@@ -162,5 +162,5 @@ class RateLimitBuckets:
             retry_after = max(window_start + rule.interval, blocked_until) - now
         else:
             request_count, blocked_until, retry_after = request_count + 1.0, 0.0, 0.0
-        _WINDOW.pack_into(self._table, offset, owner_hash, window_start, request_count, blocked_until)
+        _WINDOW.pack_into(self._table, offset, client_hash, window_start, request_count, blocked_until)
         return RateLimitDecision(allowed=not retry_after, retry_after_seconds=retry_after)

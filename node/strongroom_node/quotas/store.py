@@ -21,9 +21,12 @@ EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/healt
 _RULES_PREFIX: Final = "rate-limit/"
 _CHANGES_KEY: Final = "changes"
 _CHANGES_FORMAT: Final = 4
-"""Nodes of earlier formats change rules without recording it."""
+"""The format that introduced the `QuotaChanges` record. Older nodes change rules without updating it."""
 _CHANGED_NAMES_MAX: Final = 64
-"""Several times Terraform's default parallelism. A process that missed more changes scans all rules."""
+"""The maximum number of names in `QuotaChanges`, which is several times Terraform's default parallelism.
+
+A process that has missed more changes reloads all rules.
+"""
 
 
 class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,7 +101,7 @@ class QuotaStore:
         self._replacements = -1
         self._change_count: int | None = None
         self._rules: dict[str, DecodedRecord[RateLimit]] = {}
-        """A record's index is part of its bucket keys, so rewriting a rule resets them in every process."""
+        """The rules by name. A record's index is part of its bucket keys, so rewriting a rule resets its counts."""
         self._limits = RateLimits()
         self._config = QuotaConfig()
         self._buckets = buckets

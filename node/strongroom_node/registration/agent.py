@@ -50,7 +50,7 @@ class ConsulAgent:
         client: web.WebClient | None = None,
         bytes_max: int = web.RESPONSE_BYTES_MAX,
     ) -> web.WebResponse:
-        """Send a request, over the connections of `client` if there is one. Raises ConsulRequestFailed unless 200."""
+        """Send a request, using `client` if given. Raises ConsulRequestFailed unless the response has status 200."""
         token, address = self.token or self._read_token(), self.unix_socket or self.base
         headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
         url = f"{self.base}/v1/{path}"
@@ -82,7 +82,7 @@ class ConsulAgent:
 
 
 def create_consul_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> ConsulAgent:
-    """Return the agent of a stanza. `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN` override it. Raises ValueError."""
+    """Create the client from a stanza, which `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN` override. Raises ValueError."""
     address = environ.get("CONSUL_HTTP_ADDR") or settings.get("address") or "127.0.0.1:8500"
     token = environ.get("CONSUL_HTTP_TOKEN") or settings.get("token") or ""
     token_file = environ.get("CONSUL_HTTP_TOKEN_FILE", "")

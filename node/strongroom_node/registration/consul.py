@@ -11,7 +11,7 @@ from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed,
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState
 
 CHECK_TTL_SECONDS: Final = 5.0
-"""TTL of the check, as Vault's default. Without a renewal it turns critical, which marks the node as down."""
+"""The default TTL of the health check, as in Vault. A check that is not renewed marks the node as down."""
 
 CHECK_TTL_SECONDS_MIN: Final = 1.0
 
@@ -20,14 +20,14 @@ class ConsulRegistration:
     """Registers the service when its tags change, and renews its check."""
 
     def __init__(
-        self, agent: ConsulAgent, service: dict[str, Any], tags: tuple[str, ...], check_seconds: float
+        self, agent: ConsulAgent, service: dict[str, Any], tags: tuple[str, ...], check_ttl_seconds: float
     ) -> None:
         """Initialize the registration. `service` is the registration body, without tags and check."""
-        self.renew_seconds = check_seconds / 3  # two renewals may be lost
+        self.renew_interval_seconds = check_ttl_seconds / 3  # two renewals may be lost
         self._agent = agent
         self._service = service
         self._tags = tags
-        self._check_seconds = check_seconds
+        self._check_ttl_seconds = check_ttl_seconds
         self._check_id = f"{service['ID']}:vault-sealed-check"
         self._registered_tags: list[str] | None = None
 
@@ -37,7 +37,7 @@ class ConsulRegistration:
         if state.is_initialized:
             tags.append("initialized")
         status, output = ("critical", "Vault Sealed") if state.is_sealed else ("passing", "Vault Unsealed")
-        check = {"CheckID": self._check_id, "Name": "Vault Sealed Status", "TTL": f"{self._check_seconds:g}s"}
+        check = {"CheckID": self._check_id, "Name": "Vault Sealed Status", "TTL": f"{self._check_ttl_seconds:g}s"}
         try:
             if tags != self._registered_tags:
                 body = {**self._service, "Tags": tags, "Check": {**check, "Status": status}}
@@ -68,7 +68,7 @@ def create_registration(
         "Port": endpoint.port,
         "Meta": {**settings.get("service_meta", {}), "version": endpoint.version},
     }
-    check_seconds = max(settings.get("check_timeout") or CHECK_TTL_SECONDS, CHECK_TTL_SECONDS_MIN)
+    check_ttl_seconds = max(settings.get("check_timeout") or CHECK_TTL_SECONDS, CHECK_TTL_SECONDS_MIN)
     return ConsulRegistration(
-        create_consul_agent(settings, environ), service, tuple(settings.get("service_tags", ())), check_seconds
+        create_consul_agent(settings, environ), service, tuple(settings.get("service_tags", ())), check_ttl_seconds
     )

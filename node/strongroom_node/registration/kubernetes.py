@@ -16,18 +16,18 @@ from strongroom_node.sdk import web
 
 SERVICE_ACCOUNT_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 RENEW_INTERVAL_SECONDS: Final = 60.0
-_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
-_NOT_IN_LABEL: Final = re.compile(r"[^A-Za-z0-9_.-]+")
+_RESOURCE_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
+_INVALID_LABEL_CHARACTERS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 
 
 class KubernetesRegistration:
     """Patches the pod's labels. The service account token is read for each request, because Kubernetes rotates it."""
 
-    renew_seconds = RENEW_INTERVAL_SECONDS
+    renew_interval_seconds = RENEW_INTERVAL_SECONDS
 
     def __init__(self, base: str, path: str, version: str, directory: Path) -> None:
         self._url = base + path
-        self._version = _NOT_IN_LABEL.sub("-", version)[:63].strip("-._")
+        self._version = _INVALID_LABEL_CHARACTERS.sub("-", version)[:63].strip("-._")
         self._directory = directory
 
     async def publish(self, state: ServiceState) -> None:
@@ -77,14 +77,14 @@ def create_registration(
     environ: Mapping[str, str],
     directory: Path = SERVICE_ACCOUNT_DIRECTORY,
 ) -> KubernetesRegistration:
-    """Create the registration from its stanza. Environment variables, as the chart sets them, take precedence.
+    """Create the registration from its stanza. The Helm chart's environment variables take precedence.
 
     Raises ValueError.
     """
     names = {}
     for name, variable in (("namespace", "VAULT_K8S_NAMESPACE"), ("pod_name", "VAULT_K8S_POD_NAME")):
         names[name] = environ.get(variable, "") or str(settings.get(name) or "")
-        if _NAME.fullmatch(names[name]) is None:
+        if _RESOURCE_NAME.fullmatch(names[name]) is None:
             raise ValueError(f"{name} or {variable} must be set to a valid Kubernetes name")
     host, port = environ.get("KUBERNETES_SERVICE_HOST", ""), environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:

@@ -16,16 +16,19 @@ import structlog
 from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed
 
 SESSION_TTL_SECONDS: Final = 15.0
-"""The session TTL, as Vault's default. Consul's minimum is `SESSION_TTL_SECONDS_MIN`."""
+"""The default session TTL, as in Vault. Consul's minimum is `SESSION_TTL_SECONDS_MIN`."""
 
 SESSION_TTL_SECONDS_MIN: Final = 10.0
 POLL_INTERVAL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 1.0
 LEADERSHIP_TIMEOUT_SECONDS: Final = 10.0
-"""A holder that is not the leader by then releases the lock; it may be unable to reach the log."""
+"""The time within which the lock holder must become the leader, or else release the lock.
+
+Otherwise a holder that cannot reach the log would block all others.
+"""
 
 STOP_TIMEOUT_SECONDS: Final = 2.0
-"""An unreachable agent must not delay shutdown. The session then expires on its own."""
+"""The timeout for releasing the lock at shutdown. If the agent is unreachable, the session expires on its own."""
 
 REACQUIRE_DELAY_SECONDS: Final = 3.0
 """Delay after releasing the lock, so that another node can acquire it."""
@@ -102,7 +105,7 @@ class ConsulLock:
                     is_failing = False
                 except ConsulRequestFailed as error:
                     self.is_held = False
-                    # Rejected, usually because the session expired. A surviving session would keep the lock.
+                    # Usually the session has expired. If it has not, it must be destroyed to free the lock.
                     if error.status:
                         await self._destroy_session()
                     if not is_failing:
@@ -113,7 +116,7 @@ class ConsulLock:
             await self._destroy_session()
 
     async def _run_iteration(self) -> None:
-        """Acquire the lock and hold it while it is useful, or else wait for it to change.
+        """Acquire the lock and hold it until `should_release_lock`. If another node holds it, wait for a change.
 
         Raises ConsulRequestFailed.
         """

@@ -23,11 +23,11 @@ _log = structlog.get_logger("server")
 class StatePublisher:
     """Publishes the state to one registration on every change, and periodically."""
 
-    def __init__(self, kind: str, registration: ServiceRegistration, read: Callable[[], ServiceState]) -> None:
-        """Initialize the publisher. `read` returns the node's current state."""
+    def __init__(self, kind: str, registration: ServiceRegistration, read_state: Callable[[], ServiceState]) -> None:
+        """Initialize the publisher. `read_state` returns the node's current state."""
         self._kind = kind
         self._registration = registration
-        self._read = read
+        self._read_state = read_state
         self._published: ServiceState | None = None
         self._is_failing = False
 
@@ -36,9 +36,9 @@ class StatePublisher:
         due_at = 0.0
         try:
             while True:
-                state = self._read()
+                state = self._read_state()
                 if state != self._published or time.monotonic() >= due_at:
-                    delay = self._registration.renew_seconds if await self._publish(state) else RETRY_SECONDS
+                    delay = self._registration.renew_interval_seconds if await self._publish(state) else RETRY_SECONDS
                     due_at = time.monotonic() + delay
                     self._published = state
                 await asyncio.sleep(POLL_INTERVAL_SECONDS)

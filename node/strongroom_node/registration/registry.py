@@ -36,7 +36,7 @@ class PublishFailed(Exception):
 class ServiceRegistration(Protocol):
     """A service discovery system to which a node publishes its state."""
 
-    renew_seconds: float
+    renew_interval_seconds: float
     """Interval for republishing an unchanged state."""
 
     async def publish(self, state: ServiceState) -> None:

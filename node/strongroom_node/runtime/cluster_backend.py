@@ -86,7 +86,7 @@ class ClusterBackend(Protocol):
         ...
 
     async def bootstrap(self) -> None:
-        """Bootstrap a cluster of this node, before it has any key. Raises BadRequest if it already belongs to one."""
+        """Create a single-node cluster before keys are generated. Raises BadRequest if the node is in a cluster."""
         ...
 
     async def on_unsealed(self) -> None:
@@ -102,7 +102,7 @@ class ClusterBackend(Protocol):
         ...
 
     def close(self) -> None:
-        """Stop the threads after the node has left for the last time."""
+        """Stop the backend's threads at shutdown, after the last call of `leave`."""
         ...
 
     async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:

@@ -107,7 +107,7 @@ class Core:
         )
         self.active_duties = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
-        self._resend_until = -math.inf  # becoming an active primary before this time resends all synced secrets
+        self._sync_resend_deadline = -math.inf  # synced secrets are resent if primary duties start before this
         self._is_awaiting_init = False
         store.log.after_apply(components.watchers.notify_write)
         store.log.after_apply(components.event_feed.notify_write)
@@ -169,7 +169,7 @@ class Core:
             create_root_token=self.components.tokens.create_root,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
-            discard_root_token=self.components.tokens.revoke_by_value,
+            revoke_root_token=self.components.tokens.revoke_by_value,
             before_init=self._before_init,
             on_root_key_change=self._build_rotation_records,
             get_node_info=lambda: status.get_node_info(self.components, is_removed=self.cluster.is_removed),
@@ -262,16 +262,16 @@ class Core:
     # --- active
 
     def _record_active_time(self, state: LeadershipState) -> None:
-        """Record when this node became active. It reports that in `sys/leader` before its duties have started."""
+        """Record when this node became active. `sys/leader` reports this time even before the duties have started."""
         if state is LeadershipState.ACTIVE:
             self.active_since = self.now()
 
     async def _start_duties(self) -> None:
-        """Start the work that only the active node does. On a secondary, that concerns only the site's own nodes."""
+        """Start the work that only the active node does. A secondary site skips the duties of a primary."""
         await self.cluster.on_became_active()
         await self.replication.on_became_active()
         if self.replication.store.state.is_secondary:
-            self._resend_until = math.inf  # a promotion may lose changes that the sync destinations already have
+            self._sync_resend_deadline = math.inf  # a promotion may lose changes that were already synced
         else:
             await self._start_primary_duties()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
@@ -287,7 +287,7 @@ class Core:
         await components.tokens.ensure_keys()
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
         await components.policies.ensure_defaults()
-        self.mount_manager.warn_of_interrupted()
+        self.mount_manager.warn_of_tainted_mounts()
         self.duties.start("hold", components.hold.warn_until_activated)
         self.duties.start("expiration", components.expiration.run)
         self.duties.start("namespaces", self.namespaces.scheduler.run)
@@ -295,7 +295,7 @@ class Core:
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
         self.duties.start("webhooks", self.webhooks.run)
-        if self.now() < self._resend_until:
+        if self.now() < self._sync_resend_deadline:
             self.duties.start("sync resend", self._resend_synced_secrets)
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.expire)
@@ -307,7 +307,7 @@ class Core:
 
     async def _resend_synced_secrets(self) -> None:
         await resend_synced_secrets(self.namespaces)
-        self._resend_until = -math.inf
+        self._sync_resend_deadline = -math.inf
 
     async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
@@ -368,12 +368,12 @@ class Core:
         if not self._is_awaiting_init:
             return
         self._is_awaiting_init = False
-        if self.seal_manager.has_recovery_keys and self.store.barrier.is_sealed and not self.store.log.is_active:
+        if self.seal_manager.uses_auto_unseal and self.store.barrier.is_sealed and not self.store.log.is_active:
             self.lifetime_tasks.start("auto-unseal", self._seal_and_auto_unseal)
 
     def on_state_replaced(self) -> None:
         """Invalidate everything derived from the previous state, after the full state was replaced."""
-        self._resend_until = max(self._resend_until, self.now() + RESEND_WINDOW_SECONDS)
+        self._sync_resend_deadline = max(self._sync_resend_deadline, self.now() + RESEND_WINDOW_SECONDS)
         self.components.watchers.terminate_all(RESTORED)
         self.components.event_feed.terminate_all(RESTORED)
         self.components.node.event_log.invalidate()

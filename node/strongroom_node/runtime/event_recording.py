@@ -1,4 +1,4 @@
-"""Start the recording of events from any node."""
+"""Start event recording, on the active node or from a standby."""
 
 from typing import Final
 
@@ -11,9 +11,9 @@ START_KIND: Final = "events-start"
 
 
 async def start_recording(log: EventLog, gateway: Gateway | None) -> None:
-    """Start recording, and return once this node has applied that.
+    """Start recording events, and return once this node has applied the write that enables recording.
 
-    A standby sends a message, because the subscription itself is a stream and cannot be forwarded.
+    A standby sends the active node a message, because the subscription itself is a stream and cannot be forwarded.
     """
     try:
         await log.start_recording()

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
 
 FIRST_SCAN_DELAY_SECONDS: Final = 2.0
-"""A scan imports the engine of every mount, which must not delay the first requests after startup."""
+"""The delay before the first scan. A scan imports every mount's engine, which would slow down the first requests."""
 
 _DUE_TIME_HEX_DIGITS: Final = 16
 
@@ -41,7 +41,7 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     yield MetricReading("core.locked_users", core.components.node.lockouts.count_locked(core.now()))
     yield MetricReading("core.open_namespaces", core.namespaces.open_count)
     yield MetricReading("raft_storage.stats.applied_index", core.store.applied_index)
-    if core.seal_manager.has_recovery_keys:
+    if core.seal_manager.uses_auto_unseal:
         yield MetricReading("seal.unreachable.time", core.seal_manager.seal_unreachable_seconds * 1000.0)
     if is_sealed:
         return

@@ -37,8 +37,8 @@ class HostServices:
     """Returns the in-flight requests of the node's other processes."""
     log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _ignore_log_level
-    """Takes a level ("" for the configured one) and a logger name ("" for all loggers)."""
+    """Sets a log level. Takes the level ("" for the configured one) and a logger name ("" for all loggers)."""
     follow_log: Callable[[str, str], ChunkedBody] = _reject_follow_log
-    """Takes the minimum level and the log format."""
+    """Streams the server's log. Takes the minimum level and the log format."""
     reload: Callable[[str], Awaitable[bool]] = _skip_reload
     """Reloads one part of the configuration, and returns whether that was possible."""

@@ -1,7 +1,7 @@
 """Inline authentication: a request carries a login in its headers, and runs with the token of that login.
 
-Both pass the pipeline as ordinary requests, one after the other. The token is not stored: only this process accepts it,
-and only until the request has been handled.
+The login and then the request pass through the pipeline as ordinary requests. The token is not stored: only this
+process accepts it, and only until the request has been handled.
 """
 
 from typing import Final
@@ -18,7 +18,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.crypto.entropy import random_uuid
 
 _REQUIRED_FORMAT: Final = 4
-"""An older active node would ignore the headers, and handle the request with another token or with none."""
+"""The format that introduced inline auth. An older active node would ignore the headers of a forwarded request."""
 
 _MFA_HEADER: Final = "X-Vault-MFA"
 _MFA_VALIDATE_PATH: Final = "sys/mfa/validate"
@@ -47,7 +47,7 @@ class InlineAuthenticator:
             self._namespaces.keep_open(login.resolved_namespace.id) as runtime,
             runtime.components.tokens.accept_inline(token, entry),
         ):
-            # Without the credentials, which neither an audit device nor a plugin may receive.
+            # `login.headers` lacks the credentials, which neither an audit device nor a plugin may receive.
             request.token, request.inline_entry, request.headers = token, entry, login.headers
             try:
                 return await self._boundary.handle(request)
@@ -63,7 +63,7 @@ class InlineAuthenticator:
             )
 
     def is_replayable(self, request: Request) -> bool:
-        """Return False for inline authentication: a write in the log could be the login's, and prove nothing."""
+        """Return whether a request is replayable. With inline auth it is not: a traced write could be the login's."""
         return PATH_HEADER not in request.headers and self._boundary.is_replayable(request)
 
     async def _log_in(self, login: Request, request: Request) -> tuple[str, TokenEntry]:
@@ -89,7 +89,8 @@ class InlineAuthenticator:
 def _may_be_login(route: Route, declaration: Path) -> bool:
     """Return whether a path is an auth method's login.
 
-    An external plugin reveals only which paths need no token. The pipeline rejects the others, as a login has none.
+    An external plugin reveals only which paths need no token. The pipeline rejects its other paths, because the
+    inline login has no token.
     """
     if not route.type.is_auth:
         return False

@@ -1,4 +1,4 @@
-"""The steps of joining a cluster that need no seal, started by an operator or by `retry_join`."""
+"""Join a cluster, at an operator's request or through `retry_join`. `SealManager` does the steps that need the seal."""
 
 import asyncio
 import time

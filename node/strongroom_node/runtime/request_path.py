@@ -1,4 +1,4 @@
-"""The path from a listener to a pipeline, which the core process and its workers build alike.
+"""The stages between a listener and a pipeline. They are the same in the core process and in its workers.
 
 dispatcher -> gateway -> seal and site checks -> inline authentication -> namespace boundary -> a namespace's pipeline
 """
@@ -26,7 +26,7 @@ def build_request_path(
     create_gateway: Callable[[GatewayHooks], Gateway | None],
     list_other_requests: Callable[[], dict[str, Any]] = dict,
 ) -> RequestDispatcher:
-    """Connect the stages that a request passes, and return the first.
+    """Connect the stages that a request passes through, and return the first stage, the dispatcher.
 
     `create_gateway` returns None for a standalone node. `list_other_requests` returns the in-flight requests of the
     node's other processes.
@@ -34,7 +34,7 @@ def build_request_path(
     barrier, boundary = namespaces.node.barrier, namespaces.boundary
     inline = InlineAuthenticator(namespaces)
 
-    def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves each request a frame
+    def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves a stack frame
         if barrier.is_sealed:
             raise Sealed
         if site.is_restricted:

@@ -34,16 +34,16 @@ if TYPE_CHECKING:
 FLUSH_INTERVAL_SECONDS: Final = 60.0
 
 FLUSH_TIMEOUT_SECONDS: Final = 2.0
-"""How long a query or a shutdown waits for a flush. A full table takes a tenth of this."""
+"""How long a query or a shutdown waits for a flush. Flushing a full counter table takes a tenth of this."""
 
 COUNTERS_KIND: Final = "usage"
-"""A message to the active node: a namespace ID and an encoded chunk of its counters."""
+"""The kind of the message that sends the active node a namespace ID and an encoded chunk of its counters."""
 
 FLUSH_KIND: Final = "usage-flush"
-"""A request to another node to flush now. Its response has the same kind if it did."""
+"""The kind of the message that requests a flush from another node. The response repeats this kind on success."""
 
 COUNTING_FORMAT: Final = 3
-"""Every node that reads this format counts its requests."""
+"""The format that introduced usage counters: every node that supports it counts its requests."""
 
 _START_TIME_KEY: Final = "usage-began"
 
@@ -82,7 +82,7 @@ class UsageService:
             self._flush_requested.clear()
 
     async def flush(self) -> bool:
-        """Deliver all counters, and return whether that succeeded. Those that were rejected wait for the next flush."""
+        """Deliver all counters, and return whether that succeeded. Rejected counters wait for the next flush."""
         async with self._flush_lock:
             drained_counters = self._process_counters.drain()
             while batch := list(islice(drained_counters, CHUNK_COUNTERS_MAX)):
@@ -193,7 +193,7 @@ class UsageService:
                 self._has_written.set()
 
     async def flush_cluster(self) -> Coverage:
-        """Have every node flush, so that a query sees the latest requests. Return what the counters cover."""
+        """Have every node flush before a query. Return when counting started, and how many nodes failed to flush."""
         peers = self._core.cluster.list_peers()
         results = await asyncio.gather(self.flush_with_timeout(), *map(_request_flush, peers.values()))
         return Coverage(int(self._view.get(_START_TIME_KEY) or 0), results.count(False))
@@ -209,7 +209,7 @@ class UsageService:
             return
         while True:
             await self._has_written.wait()
-            await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # once for the flushes of all nodes
+            await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # so that one pass covers the flushes of all nodes
             await self.maintain_namespaces()
 
     async def maintain_namespaces(self) -> None:

@@ -108,4 +108,4 @@ __all__ = [
 ]
 
 WebFailed = WebRequestFailed
-"""The released name. It does not warn, because `import *` would trigger the warning in plugins that never use it."""
+"""The former name of `WebRequestFailed`. It has no deprecation warning, which every `import *` would trigger."""

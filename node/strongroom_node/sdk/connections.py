@@ -10,8 +10,8 @@
             await session.execute(statement)
 
 The outcome of the `track_call` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
-SystemUnreachable mean that it is unreachable. The caller's error has the system's name and the reason; an engine gives
-the reason alone. SystemRejected means that the system rejects the engine itself, for example its
+SystemUnreachable mean that the system is unreachable. The engine's message needs only the reason: `track_call` adds the
+system's name. SystemRejected means that the system rejects the engine's configuration, for example its
 password. Any other outcome counts as a response. Translate driver errors into these exceptions inside `track_call`,
 with a message that contains no secret.
 

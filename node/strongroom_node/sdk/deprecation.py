@@ -1,6 +1,6 @@
 """Keep the module paths, names, keywords and attributes of earlier releases working, with a deprecation warning.
 
-The warning names the successor. The old spellings are resolved at run time only, so mypy rejects built-in code that
+The warning names the successor. The old names are resolved at run time only, so mypy rejects built-in code that
 uses one. See ADR 0055.
 """
 
@@ -72,14 +72,14 @@ _RENAMED_IN_CLIENT: Final = {
     "pem_files": {"fault_in": "diagnose_pem", "fault_of": "diagnose_pem_file"},
     "proxies": {"proxy_for": "select_proxy"},
 }
-"""The old names of modules that moved to the client, which cannot call `keep_released_names`."""
+"""The old function names in each module that moved to the client package, which cannot call `keep_released_names`."""
 
 _KEYWORDS_RENAMED_IN_CLIENT: Final = {
     "sign_request": {"more": "extra_headers"},
     "diagnose_pem": {"wanted": "pem_type"},
     "diagnose_pem_file": {"wanted": "pem_type"},
 }
-"""The old keywords of those functions, by their current names."""
+"""The old keywords of the functions in `_RENAMED_IN_CLIENT`, by current function name."""
 
 
 def keep_released_names(module_name: str, /, **successors: str) -> None:
@@ -89,7 +89,7 @@ def keep_released_names(module_name: str, /, **successors: str) -> None:
     def resolve(name: str) -> tuple[object, str]:
         return attrgetter(successors[name])(module), f"{module_name}.{successors[name]}"
 
-    _add_fallback(module, resolve)
+    _install_module_getattr(module, resolve)
 
 
 def keep_released_module(module_name: str, successor_name: str) -> None:
@@ -106,7 +106,7 @@ def keep_released_module(module_name: str, successor_name: str) -> None:
             return value, f"{successor_name}.{name}"
         return _resolvers[successor_name](name)
 
-    _add_fallback(sys.modules[module_name], resolve)
+    _install_module_getattr(sys.modules[module_name], resolve)
 
 
 def renamed_parameters(**successors: str) -> Callable[[F], F]:
@@ -235,9 +235,9 @@ _Resolver = Callable[[str], tuple[object, str]]
 _resolvers: Final[dict[str, _Resolver]] = {}
 
 
-def _add_fallback(module: ModuleType, resolve: _Resolver) -> None:
+def _install_module_getattr(module: ModuleType, resolve: _Resolver) -> None:
     def get_released_name(name: str) -> object:
-        # `from package import module` tries the attribute first. Importing the successor then could close a cycle.
+        # `from package import module` tries the attribute first. Importing the successor then could be circular.
         if name.startswith("_") or _is_submodule(module, name):
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         try:

@@ -56,7 +56,8 @@ class SecretType:
     """A type of leased secret, with its renewal and revocation handlers. See `sdk/intents.py` for creation.
 
     A secret that is only a record of the engine has `drop` instead of `revoke`. `drop` receives the lease's internal
-    data and deletes the record in the transaction that deletes the lease. A secret that is both has both.
+    data and deletes the record in the transaction that deletes the lease. A secret that has such a record and also
+    exists in an external system declares both handlers.
 
     `revoke` receives a request with `secret_data`, and must succeed if there is nothing left to revoke. An exception
     causes a later retry; `SystemUnreachable` does not count as a failed attempt.
@@ -97,7 +98,7 @@ class EngineType:
     """Scheduled tasks; see `sdk/tasks.py`."""
     is_auth: bool = False
     login_path: str = ""
-    """If it contains `{username}`, users type their names, so aliases are case-insensitive."""
+    """The pattern of the login path. If it contains `{username}`, aliases are case-insensitive: users type them."""
     is_case_insensitive: bool = False
     """Whether the system that supplies the callers' names is case-insensitive."""
     get_login_alias: Callable[[Request], str] | None = None
@@ -111,9 +112,9 @@ class EngineType:
     periodic: Callable[[Any], Awaitable[float | None]] | None = None
     """Awaited about once a minute on the active node, to process what an index in the store marks as due.
 
-    It may be canceled after 30 seconds, and resumes in the next round. It returns when it next has work, in Unix
-    seconds: `math.inf` for never, or None for the next round. Outside the root namespace it runs only then, and within
-    a minute of any write, so that an idle namespace need not be loaded.
+    It may be canceled after 30 seconds, and resumes in the next run. It returns the Unix time at which it next has
+    work: `math.inf` for never, or None for the next run. Outside the root namespace it runs only at that time, and
+    within a minute of any write, so that an idle namespace need not be loaded.
     """
     connections: Callable[[Any], Iterable[str]] | None = None
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
@@ -127,7 +128,7 @@ class EngineType:
     mount is disabled anyway, so its message should name what remains.
     """
     periodic_on_hold: Callable[[Any], Awaitable[float | None]] | None = None
-    """Replaces `periodic` during the hold after a takeover, and returns when `periodic` next has work.
+    """Replaces `periodic` during the hold after a takeover, and returns the time at which `periodic` next has work.
 
     It must change no external system and rotate no key. Without it, the mount's periodic work is paused.
     """

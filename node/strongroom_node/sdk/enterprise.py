@@ -14,4 +14,4 @@ SCHEDULED_ROTATION_FIELDS: Final[dict[str, Field]] = {
     "rotation_window": Ignored(_NO_SCHEDULE, default=0),
 }
 NO_SCHEDULED_ROTATION: Final = {name: field.default for name, field in SCHEDULED_ROTATION_FIELDS.items()}
-"""The values of those fields in a read response."""
+"""The values of `SCHEDULED_ROTATION_FIELDS` in a read response."""

@@ -32,7 +32,7 @@ class BadRequest(RequestError):
 
 
 class RootNamespaceOnly(BadRequest):
-    """The path concerns the node or the cluster, and was requested in another namespace than root."""
+    """The path concerns the node or the cluster, and was requested outside the root namespace."""
 
     def __init__(self) -> None:
         super().__init__("operation only available in root namespace")
@@ -90,7 +90,7 @@ class UnsupportedOperation(RequestError):
 
 
 class PreconditionFailed(RequestError):
-    """This node cannot reach the requested index in time."""
+    """This node did not apply the log index that the request requires in time."""
 
 
 class RequestTooLarge(RequestError):
@@ -164,7 +164,7 @@ class UpstreamFailed(RequestError):
 
 
 class CodedError(RequestError):
-    """An external plugin has chosen the status, between 400 and 599."""
+    """An error for which an external plugin has chosen the HTTP status, between 400 and 599."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""Keys that stay in an HSM or a KMS, as a mount uses them through `system.external_keys`.
+"""Keys that stay in an HSM or a KMS, which a mount uses through `system.external_keys`.
 
 A reference is `CONFIG:KEY`, as registered below `sys/external-keys/configs/` in the mount's namespace. An engine stores
 the reference together with the public key, and passes both to every `sign`. That pins the key: a signature of any other
@@ -57,7 +57,7 @@ class ExternalKeys(Protocol):
         """Return the current public key, for the engine to pin, or None for a symmetric key."""
 
     async def sign(self, reference: str, public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme) -> bytes:
-        """Return a signature that `public_key` has verified, encoded as by `cryptography`: in DER for ECDSA."""
+        """Sign in the HSM, and verify the result with `public_key`. The encoding is `cryptography`'s: DER for ECDSA."""
 
     async def encrypt(self, reference: str, plaintext: bytes, associated_data: bytes = b"") -> bytes:
         """Encrypt in the HSM. The format of the ciphertext is the provider's."""

@@ -23,7 +23,7 @@ class ExternalPlugins(Protocol):
     """The registered plugins that a mount's namespace may use."""
 
     def select_version(self, kind: str, name: str, requested: str, *, has_builtin: bool) -> str | None:
-        """Return the version to store, or None if no external plugin serves the name. Raises BadRequest."""
+        """Return the plugin version to store, or None if the name is not an external plugin's. Raises BadRequest."""
 
     async def open(self, kind: str, name: str, version: str, owner: str) -> PluginChannel:
         """Start a plugin for the mount whose accessor is `owner`. Raises BadRequest if it is not in the catalog."""

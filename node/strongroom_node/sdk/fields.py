@@ -47,8 +47,8 @@ class Field:
 
     The remaining attributes are UI hints. `values_from` is the LIST path whose entries are valid values: `keys` in the
     same mount, or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded
-    text. `label` replaces the label that is derived from the name. `options` are the values of a select, where
-    `choices` would make generated clients reject other valid spellings. `syntax` is `sql`, `hcl`, `json`, or `file` for
+    text. `label` replaces the label that is derived from the name. `options` are the values of a drop-down. Unlike
+    `choices`, they do not make generated clients reject other values. `syntax` is `sql`, `hcl`, `json`, or `file` for
     text that usually comes from a file, such as PEM.
     """
 
@@ -62,7 +62,7 @@ class Field:
     max_length: int = LENGTH_MAX
     max_items: int = ITEMS_MAX
     of: str = ""
-    """The released name of `values_from`. It is a field, because dataclass subclasses generate their `__init__`."""
+    """The former name of `values_from`. It stays a field, so that the `__init__` of a dataclass subclass accepts it."""
     common: bool = False
     base64: bool = False
     ignores_null: bool = False
@@ -73,7 +73,7 @@ class Field:
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False
-    """Whether a URL that ends with this field means the same with a trailing slash."""
+    """Whether a trailing slash is optional when this field is the last part of a URL."""
     is_comma_separated: ClassVar[bool] = False
     """Whether a string is split into items at its commas."""
 
@@ -197,7 +197,7 @@ class UnixTime(Int):
     schema: ClassVar[dict[str, Any]] = {"type": "integer", "format": "unix-time"}
 
     def coerce_null(self) -> Any:
-        """Return None, because Vault leaves a time unchanged."""
+        """Return None: as in Vault, null for a time counts as an omitted field."""
         return None
 
 
@@ -274,7 +274,7 @@ class Duration(Field):
         return seconds
 
     def coerce_null(self) -> Any:
-        """Return None, because Vault leaves a duration unchanged."""
+        """Return None: as in Vault, null for a duration counts as an omitted field."""
         return None
 
 
@@ -366,7 +366,7 @@ class Placeholder(Field):
     __slots__ = ()
 
     def is_set(self, value: Any) -> bool:
-        """Return whether a value would have an effect.
+        """Return whether a value would have an effect in Vault.
 
         Terraform sends empty and default values for omitted settings.
         """

@@ -16,7 +16,7 @@ Errors need no cleanup code. When the intent is due, whichever node is then acti
 handler of its `SecretType`. If it is certain that nothing was created, or that nothing remains, `Creation` drops the
 intent and so avoids that revocation.
 
-The revoking node first stores its claim and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
+The revoking node first claims the intent and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
 after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after its
 revocation. For a system that cannot time out a request by itself, set `second_revocation_seconds`: revocation runs a
 second time after that delay.
@@ -71,7 +71,7 @@ class Intent(Protocol):
         """Raise Unavailable or NotActive unless the secret may still be created."""
 
     def shorten(self, ttl: float, reason: str) -> None:
-        """Reduce the lease's TTL before `settle`, for a secret that expires sooner. A warning gives `reason`."""
+        """Reduce the lease's TTL before `settle`, for a secret that expires sooner. `reason` goes into a warning."""
 
     async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Replace the intent with a lease, and return a response with `data` and that lease.

@@ -15,11 +15,11 @@ Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
 
 RESULTS_BYTES_MAX: Final = 32 << 20
-"""The budget for the results of all memoized functions: about 20,000 with short arguments."""
+"""The memory budget that all memoized functions share. It holds about 20,000 results if the arguments are short."""
 
 _ENTRY_BYTES: Final = 1000
 _BYTES_PER_CHARACTER: Final = 16
-"""An entry's memory is estimated from the text of its arguments. Parsed forms and indexes grow by about this factor."""
+"""Estimated memory of a result, such as a parsed form or an index, per character of its arguments' `repr`."""
 
 _budget: Final = CacheBudget(RESULTS_BYTES_MAX)
 _lock: Final = threading.Lock()  # pool threads call these functions too

@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 RUNNING_VERSION: Final = "v1.15.2+builtin.vault"
-"""The version of all built-in types. Operators may set it as `plugin_version`, so it does not follow the server's."""
+"""The version of all built-in types. It stays the same across releases, as operators may pin it in `plugin_version`."""
 
 
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -45,9 +45,9 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tainted: bool = False
     created: float = 0.0
     legacy_type: str = ""
-    """The former name of `type`, if the operator chose it. Reads return it, or Terraform would replace the mount."""
+    """The legacy name of `type`, if the operator used it. Reads return this name, or Terraform replaces the mount."""
     is_external: bool = False
-    """Whether `type` names a binary of the catalog. It never changes: a built-in type stores its data differently."""
+    """Whether `type` names an external plugin. This never changes: a built-in type stores its data differently."""
     backend_uuid: str = ""
     """For an external mount from a takeover: the UUID that its plugin knows, and may use in its storage keys."""
 

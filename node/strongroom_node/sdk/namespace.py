@@ -24,7 +24,7 @@ class Namespace:
 
     @property
     def tenant(self) -> str:
-        """Return the top-level namespace's name, whose share of the node's resources this one uses; "" for root."""
+        """Return the name of the top-level namespace whose resource share this namespace uses; "" for root."""
         return self.path.partition("/")[0]
 
     @property
@@ -42,7 +42,10 @@ class Namespace:
         return "" if self.path.startswith(other.path) else posixpath.relpath("/" + other.path, "/" + self.path) + "/"
 
     def require_host_identity(self, advice: str) -> None:
-        """Raise BadRequest outside the root namespace. `advice` names what to set instead."""
+        """Raise BadRequest unless this is the root namespace, which alone may use the node's credentials and files.
+
+        `advice` ends the error message, and names the setting to use instead.
+        """
         if self.path:
             raise BadRequest(f"only the root namespace may use the node's own credentials, files or sockets: {advice}")
 

@@ -1,11 +1,11 @@
-"""Use the password policy that a setting names. The policy may be written later, or be deleted."""
+"""Use the password policy that a setting names. The policy may not exist yet, or may have been deleted."""
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.system import SystemView
 
 
 def generate_policy_password(system: SystemView, policy: str) -> str:
-    """Generate a password. Raises BadRequest for a missing policy: the default one could be weaker."""
+    """Generate a password. Raises BadRequest if the policy is missing, because a default could be weaker."""
     try:
         return system.generate_password(policy)
     except NotFound:

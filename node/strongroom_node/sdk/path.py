@@ -141,9 +141,9 @@ class Path:
     takes_wrapping_token: bool = False
     """Whether a path below `sys/` rejects an invalid wrapping token with a specific error, before authentication."""
     frees_storage: bool | None = None
-    """Whether a write revokes a secret, and may therefore exceed a namespace's `max_bytes` to record that.
+    """Whether a write revokes a secret, and may therefore exceed a namespace's `max_bytes` to record the revocation.
 
-    Declare it only if the stored secrets bound that growth. For None, see `may_exceed_byte_limit`."""
+    Declare it only if the number of stored secrets limits the excess. For None, see `may_exceed_byte_limit`."""
     upload: bool = False
     """Whether a path below `sys/` reads a body of any size from `request.upload`. It must have no placeholder."""
     streams: bool = False
@@ -167,14 +167,14 @@ class Path:
     button: str = ""
     """The label of the button that runs an action; by default the first word of the title."""
     topics: Mapping[str, str] | None = None
-    """The sections of a long form: each title, with the glob patterns of its fields, separated by spaces."""
+    """The sections of a long form. Maps each section's title to space-separated glob patterns of field names."""
     columns: tuple[str, ...] = ()
     """The fields of an item that its list shows; by default its first common fields."""
     offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...] = ()
     """Alternative conditions for offering an action on an item; on the item's own path, for offering its deletion.
 
-    Each maps fields of the item, or with `token.` of the caller's token, to whether they are set or to their
-    values."""
+    A condition maps field names to a boolean (whether the field is set) or to the accepted values. A name refers to a
+    field of the item or, with the prefix `token.`, of the caller's token."""
     unlisted: bool = False
     """Whether the web UI omits links to the path, because it duplicates another path or is meant for programs."""
     shown_once: bool = False
@@ -239,7 +239,7 @@ class Path:
 
     @property
     def may_exceed_byte_limit(self) -> bool:
-        """Return `frees_storage`. Without it the pattern decides, as plugins of earlier releases expect."""
+        """Return `frees_storage` or, if that is None, infer it from the pattern, as older plugins expect."""
         if self.frees_storage is not None:
             return self.frees_storage
         return self.pattern.startswith(("revoke", "delete/", "destroy/")) or self.pattern.endswith("/revoke")
@@ -287,7 +287,7 @@ class PathTable:
     """The declared paths of one engine, ready to be matched in order."""
 
     def __init__(self, paths: tuple[Path, ...]) -> None:
-        """Keep the paths. Patterns are compiled on first use, because all those of `sys/` take 60 ms."""
+        """Store the paths. Patterns are compiled on first use, because compiling all of `sys/` takes 60 ms."""
         self.paths = paths
         self._first_segments = [path.pattern.split("/", 1)[0] for path in paths]
         self._literal_first_segments = frozenset(head for head in self._first_segments if "{" not in head)

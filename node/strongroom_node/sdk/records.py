@@ -220,7 +220,7 @@ class Records(Generic[T]):
         are as in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths
         to `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
         `works_on_hold` is as in `Path`, and is True by default unless the engine has its own `write` or `delete`.
-        `hints` go to the record's path.
+        `hints` are the web UI declarations of the record's path.
         """
         has_names = self.prefix.endswith("/")
         update = write if build_record is None else partial(self._write, build_record)

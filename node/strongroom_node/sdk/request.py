@@ -152,7 +152,9 @@ class Request(Call):
     index: int = 0
     """The index of this request's latest write; 0 if it wrote nothing."""
     lead: int = 0
-    """The Raft term in which a forwarded request may write, if its sender can look it up in the log; otherwise 0."""
+    """The Raft term in which a forwarded request may write, if the forwarding node can find its writes in the log.
+
+    It is 0 for any other request."""
     written: tuple[str, ...] = ()
     """Storage keys that this request wrote on a node that then failed to respond; see `Path.rebuild_response`."""
     is_forwarded: bool = False
@@ -160,15 +162,15 @@ class Request(Call):
     increment: float = 0.0
     """For RENEW: the requested increment in seconds; 0 if none was given."""
     has_effect: bool = False
-    """Set after handling if the request has changed something, or still may, even though it failed."""
+    """Set after handling if the request changed something or may still do so, even if the request failed."""
     stores_input: bool = False
-    """Set by a revocation that stores what the caller supplied. A namespace's byte limit does not fully exempt it."""
+    """Set by a revocation that stores caller-supplied data, and so may exceed `max_bytes` only by a fixed reserve."""
     uses_all_data: bool = False
     """Set by a handler that passed undeclared fields on to an external plugin, so that they cause no warning."""
     operation_token: "TokenEntry | None" = None
     """On a secondary site: the entry of `token`, if that is the DR operation token and is valid for the path."""
     lease: LeaseTerms | None = None
-    """For RENEW and REVOKE of a secret."""
+    """For RENEW and REVOKE of a secret: its lease."""
     met_conditions: frozenset[object] = frozenset()
     """The control groups and MFA methods that the pipeline enforces for this request; see `Decision.conditions`."""
     approval: Any = None
@@ -176,7 +178,7 @@ class Request(Call):
     is_inline_login: bool = False
     """Whether this is the login that another request carries in its headers."""
     inline_entry: "TokenEntry | None" = None
-    """The token of an inline login: its result, and then the caller of the request that carried it."""
+    """The token that an inline login created. It then authenticates the request that carried the login."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the field's value, falling back to its declared default and then to `default`."""

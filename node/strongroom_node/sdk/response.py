@@ -149,7 +149,7 @@ class Response(msgspec.Struct):
     source: object = None
     """The decoded record that `data` was built from. For one path, the same object must imply the same data."""
     mount_type: str = ""
-    """Set by the core."""
+    """The type of the mount that handled the request. Set by the core."""
 
     def warn(self, message: str) -> None:
         """Add a warning for the caller."""
@@ -165,7 +165,7 @@ APPROVAL_HEADER: Final = "X-Strongroom-Approval"
 
 
 def build_empty_response(text: str) -> Response:
-    """Return a 204 with the warning in a header, which our CLI prints. Use it where Vault returns no body."""
+    """Return a 204 with the warning `text` in a header, which our CLI prints. Use it where Vault returns no body."""
     header = {WARNING_HEADER: ascii(text)[1:-1]}  # a header cannot hold arbitrary characters
     return Response(raw=EncodedResponse(204, content_type=""), warnings=[text], headers=header)
 

@@ -39,7 +39,7 @@ class EventSender(Protocol):
     async def send(
         self, event_type: str, metadata: Mapping[str, Any], *, entity_ids: Sequence[str] = (), note: str = ""
     ) -> None:
-        """Commit an event that belongs to no write. Raises BadRequest, or NotActive on a standby."""
+        """Commit an event on its own, without a storage write. Raises BadRequest, or NotActive on a standby."""
 
 
 class SystemView(Protocol):
@@ -124,7 +124,7 @@ class SystemView(Protocol):
         """
 
     def is_mounted(self) -> bool:
-        """Return whether the mount still exists. It does while its leases are revoked because it is being disabled."""
+        """Return whether the mount still exists. A mount that is being disabled exists until its leases are revoked."""
 
     async def wrap_data(self, data: dict[str, Any], ttl: float, *, is_jwt: bool = False) -> WrapInfo:
         """Store data under a new wrapping token, like `sys/wrapping/wrap`. `ttl` is in seconds."""
@@ -142,7 +142,7 @@ class SystemView(Protocol):
         """Raise ClusterOnHold during the hold after a takeover. See `Path.works_on_hold`."""
 
     async def retry_removals(self, system: str = "") -> None:
-        """Retry a system and its irrevocable leases immediately, after its configuration or a role was written."""
+        """Reset an external system's backoff, and retry its irrevocable leases. Call after a config or role write."""
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
         """Set a task's due time to `at` (Unix seconds) in the transaction; 0 cancels it. See `sdk/tasks.py`."""

@@ -14,7 +14,7 @@ task must be resumable: store each step before performing it.
 
 Call `await engine.system.require_active()` immediately before changing an external system, and make the change finish
 within 10 seconds: the external system must close a session that is idle for 5 seconds, and abort a statement after 5.
-The next active node starts its tasks only after that time, so a stalled node's change cannot follow theirs.
+The next active node starts its tasks only after that time, so a stalled node cannot overwrite their changes.
 
 A task that raises is retried with exponential backoff: after 10, 20, 40 seconds and so on, up to an hour.
 `SystemUnreachable` does not count as an attempt. No task runs during the hold after a takeover.

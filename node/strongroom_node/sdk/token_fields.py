@@ -38,9 +38,9 @@ REPLACED_FIELDS: Final[dict[str, Field]] = {
     "policies": StringList("Use token_policies.", deprecated=True),
     "ttl": Duration("Use token_ttl.", deprecated=True),
 }
-"""Deprecated names without the prefix.
+"""The deprecated parameter names, which lack the `token_` prefix.
 
-A method declares those it accepts. Reads return each until its new name is set.
+An auth method declares those that it accepts. Reads return a deprecated name until the `token_` name is written.
 """
 
 

@@ -12,13 +12,13 @@ class OnSecondary(Flag):
     DEFAULT = 0
     """With `serve_reads`, serve a read and redirect anything else to the primary. Without it, reject the request."""
     LOCAL = auto()
-    """Handle it on this site, whose own nodes, seal or storage it concerns. A stale site needs a DR operation token."""
+    """Handle a request about this site's nodes, seal or storage locally. A stale site needs a DR operation token."""
     OPERATION_TOKEN = auto()
     """With `LOCAL`: accept a DR operation token even on a fresh site, and also in the field `dr_operation_token`."""
     STALE_TOKENS = auto()
-    """With `LOCAL`: accept the primary's tokens however stale this site is. Only for what a failover needs."""
+    """With `LOCAL`: accept the primary's tokens however stale this site is. Only for paths that a failover needs."""
     NO_REDIRECT = auto()
-    """Reject it unless it is handled locally. The caller means this site, and a redirect would act on the primary."""
+    """Reject a request that is not handled locally. The caller means this site, so a redirect would be wrong."""
     READ_BY_PUT = auto()
     """With `OPERATION_TOKEN`: a request with that field or its header is a read. Vault's CLI sends the field by PUT."""
     REKEY_ACCESS = auto()

@@ -38,7 +38,7 @@ KMS: Final = "https://cloudkms.googleapis.com/v1"
 CALL_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for an entire call: an access token, and retries after throttling."""
 ADDITIONAL_DATA: Final = b"strongroom seal"
-"""KMS authenticates it, so another application's ciphertext under the same key is never accepted by this seal."""
+"""The additional authenticated data, which makes this seal reject another application's ciphertext under its key."""
 
 _NAME_PATTERN: Final = re.compile(r"[\w-][\w.:-]{0,99}", re.ASCII)
 _CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit: its checksum does not match"

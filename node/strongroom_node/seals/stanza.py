@@ -11,7 +11,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid
 _TRUE_VALUES: Final = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE_VALUES: Final = frozenset({"0", "f", "false", "no", "off", ""})
 _FILE_BYTES_MAX: Final = 64 << 10
-"""Far above the size of any credential; protects against a path that names the wrong file."""
+"""Maximum bytes read from a `file://` setting, in case it names the wrong file. Any credential is far smaller."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.shares import KEY_BYTES
 
 _VALUE_BYTES_MAX: Final = 4096
-"""Far larger than a key in any encoding. Bounds the read if the path is mistakenly a device or a log file."""
+"""Maximum bytes read from a key file, in case the path names a device or a log file. Any encoded key is far smaller."""
 
 
 class StaticSeal:

@@ -40,7 +40,7 @@ TOKEN_TTL_SECONDS: Final = 60.0
 CHECK_INTERVAL_SECONDS_MIN: Final = 0.25
 CHECK_INTERVAL_SECONDS_MAX: Final = 60.0
 _CHECKS_PER_LIFETIME: Final = 60
-"""Number of checks over a certificate's lifetime. It is also checked at least once a minute."""
+"""Number of renewal checks over a certificate's lifetime, within the bounds of the check interval."""
 
 _COMMON_NAME_CHARACTERS_MAX: Final = 64
 _log = structlog.get_logger("server")
@@ -93,7 +93,7 @@ def create_bootstrap_certificate(config: ListenerConfig) -> None:
 class ListenerCertificateRenewer:
     """Renewal of this node's listener certificates.
 
-    Like a client's, its requests use a token, ACLs and the audit log.
+    Signing requests carry a token, and are authorized and audited like any client's request.
     """
 
     def __init__(self, core: Core, reload: Callable[[], bool], now: Callable[[], float] = time.time) -> None:
@@ -190,7 +190,7 @@ def load_stored_certificate(path: Path) -> x509.Certificate | None:
 
 
 def _is_self_signed(certificate: x509.Certificate) -> bool:
-    """Check the signature, not only the names, because a CA may have the same subject."""
+    """Return whether the certificate's own key signed it. Names are not enough: a CA may have the same subject."""
     try:
         certificate.verify_directly_issued_by(certificate)
     except (InvalidSignature, *PARSE_ERRORS):

@@ -22,7 +22,7 @@ def count_spare_cores() -> int:
     """Return the default number of workers: one per additional core, but none on two cores.
 
     On two cores, a worker adds a third to read throughput but costs a third of write throughput. The second core is
-    needed for syncs, the kernel's share of each request, and password hashing.
+    needed for fsync, the kernel's share of each request, and password hashing.
     """
     cores = count_usable_cores()
     return min(cores - 1, WORKERS_MAX) if cores > 2 else 0

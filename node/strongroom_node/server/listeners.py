@@ -60,8 +60,8 @@ def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None
             )
 
 
-def build_listener_settings(config: ListenerConfig, default_seconds: float) -> ListenerSettings:
-    """Build one listener's HTTP settings. `default_seconds` is the server's `default_max_request_duration`."""
+def build_listener_settings(config: ListenerConfig, default_request_seconds_max: float) -> ListenerSettings:
+    """Build one listener's HTTP settings. `default_request_seconds_max` is `default_max_request_duration`."""
     is_unix = config.type == "unix"
     return ListenerSettings(
         host="" if is_unix else config.host,
@@ -81,7 +81,7 @@ def build_listener_settings(config: ListenerConfig, default_seconds: float) -> L
         timeouts=_build_timeouts(config),
         json_limits=_build_json_limits(config),
         request_bytes_max=config.max_request_size if config.max_request_size > 0 else _NO_LIMIT,
-        request_seconds_max=config.max_request_duration or default_seconds,
+        request_seconds_max=config.max_request_duration or default_request_seconds_max,
         chroot_namespace=normalize_header(config.chroot_namespace),
         requires_request_header=config.require_request_header,
         custom_headers={status: dict(headers) for status, headers in config.custom_response_headers.items()},

@@ -24,7 +24,7 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("strongroom.server")
 
 _PLACEHOLDER_LISTENER: Final = ListenerConfig(address="127.0.0.1:8200", cluster_address="127.0.0.1:8201")
-"""HA storage backends require a listener in the configuration; nothing binds it."""
+"""A listener that is never bound. HA storage backends require one in the configuration."""
 
 ReportProgress = Callable[[int, int], None]
 """Receives the number of records read so far, and their total, which is 0 while they are still being counted."""
@@ -84,7 +84,7 @@ async def _copy_storage(
     on_progress(0, 0)
     async with TRANSFERS[source[0]].open_state(source[1]) as exported:
         state = exported._replace(view=_CountingView(exported.view, on_progress))
-        if not sum(1 for _ in state.records()):  # the index of an empty database counts the start of our own term
+        if not sum(1 for _ in state.records()):  # not the log index, which opening an empty database advances
             raise ConfigInvalid("the source is empty")
         await TRANSFERS[destination[0]].import_state(destination[1], state)
         return f'Migrated storage "{source[0]}" to storage "{destination[0]}", up to log index {state.log_index}.'

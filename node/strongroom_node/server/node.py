@@ -68,7 +68,7 @@ DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""
 
 DRAIN_IDLE_SECONDS: Final = 1.0
-"""How long open connections may send one more request while another node accepts the new connections."""
+"""How long a shutdown keeps idle connections open for one more request, after leadership has been transferred."""
 
 _log = structlog.get_logger("server")
 
@@ -224,7 +224,7 @@ class ServerNode:
 
     async def _prepare_self_init(self) -> Loop | None:
         """Return the task that initializes this node, if it needs one. Raises ConfigInvalid."""
-        evaluator, self._evaluator = self._evaluator, None  # it may hold passwords
+        evaluator, self._evaluator = self._evaluator, None  # do not retain the evaluator: it may hold passwords
         if evaluator is None:
             return None
         from strongroom_node.server.self_init import initializer, requests, survey  # noqa: PLC0415 -- rarely needed
@@ -325,7 +325,7 @@ class ServerNode:
             return False
         for notice in plan.loaded.notices:
             _log.warning(str(notice))
-        reload_plan = plan_reload(self.config, self.apply_flag_overrides(plan.config))
+        reload_plan = plan_reload(self.config, self.select_config_to_reload(plan.config))
         self.config = reload_plan.config
         if "log_level" in reload_plan.changed:
             self._log.configure_level(reload_plan.config.log_level)
@@ -339,8 +339,8 @@ class ServerNode:
         _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
         return is_success
 
-    def apply_flag_overrides(self, config: ServerConfig) -> ServerConfig:
-        """Return the configuration to reload. `-dev-tls` keeps the running one, as no file names its certificates."""
+    def select_config_to_reload(self, config: ServerConfig) -> ServerConfig:
+        """Return the configuration to reload. `-dev-tls` keeps the running one, as its certificates are generated."""
         return config if not self.options.dev_tls else self.config
 
     def _reload_listeners(self) -> bool:

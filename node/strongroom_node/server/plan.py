@@ -61,7 +61,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         if value
     }
     config = replace(loaded_config.config, **changes)
-    return ServerPlan(_default_advertised_addresses(_assign_certificate_files(config)), loaded_config)
+    return ServerPlan(_fill_advertised_addresses(_assign_certificate_files(config)), loaded_config)
 
 
 def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
@@ -78,7 +78,7 @@ def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
     return replace(config, listeners=tuple(listeners))
 
 
-def _default_advertised_addresses(config: ServerConfig) -> ServerConfig:
+def _fill_advertised_addresses(config: ServerConfig) -> ServerConfig:
     """Default `api_addr` and `cluster_addr` to the first TCP listener's addresses, unless it binds all interfaces."""
     first_listener = next((listener for listener in config.listeners if listener.type == "tcp"), None)
     if first_listener is None or first_listener.host in WILDCARDS:

@@ -28,7 +28,7 @@ def create_state_reader(core: Core) -> Callable[[], ServiceState]:
 
 
 def create_publishers(
-    config: ServerConfig, read: Callable[[], ServiceState], environ: Mapping[str, str]
+    config: ServerConfig, read_state: Callable[[], ServiceState], environ: Mapping[str, str]
 ) -> Iterator[tuple[str, StatePublisher]]:
     """Yield the type and publishing task of each stanza.
 
@@ -41,7 +41,7 @@ def create_publishers(
             yield (
                 kind,
                 StatePublisher(
-                    kind, create_registration(kind, settings, _parse_endpoint(config.api_addr), environ), read
+                    kind, create_registration(kind, settings, _parse_endpoint(config.api_addr), environ), read_state
                 ),
             )
         except ValueError as error:

@@ -41,7 +41,7 @@ class SealReloader:
         """The seal in use and the staged seal, if there is one, each with its stanza."""
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
-        """Stage the configured seal in place of an earlier one. Return False, and log why, if its stanza is invalid."""
+        """Stage the configured seal, replacing any staged seal. Log an invalid stanza, and return False for it."""
         seal_manager = self._seal_manager
         stanza = _find_active_seal_stanza(stanzas)
         self._stanzas = [entry for entry in self._stanzas if entry[0] is seal_manager.key_store.seal]

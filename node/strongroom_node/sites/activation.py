@@ -37,7 +37,7 @@ _DEFAULT_POLICIES: Final = frozenset({"default", "response-wrapping", "root"})
 
 @dataclass(frozen=True, slots=True)
 class PeerAccess:
-    """How to reach the other site: an address in place of its nodes' `api_addr`, and the CAs to trust, in PEM."""
+    """How to reach the other site: an address that overrides its nodes' `api_addr`, and the CAs to trust, in PEM."""
 
     address: str = ""
     ca_certificates: str = ""
@@ -70,7 +70,7 @@ async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: floa
 
 
 async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
-    """Delete a link. If it was activated, also rotate the barrier key, because that site has the current one."""
+    """Delete a link. If it was activated, also rotate the barrier key, because that site has the current key."""
     state = context.store.read_latest()
     require_phase(state, {Phase.RUNNING}, "only a primary can revoke secondaries")
     link = state.links.get(secondary_id)
@@ -88,7 +88,7 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
 async def enable_secondary(
     context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
 ) -> None:
-    """Make this cluster a secondary, whose data a full copy will replace. Raises BadRequest without any change."""
+    """Make this cluster a secondary, whose data a full copy will replace. On BadRequest, nothing has changed."""
     token = decode_token(encoded_token)
     message = "replication is already enabled on this cluster"
     require_phase(context.store.read_latest(), {Phase.DISABLED}, message)
@@ -109,7 +109,7 @@ async def enable_secondary(
 async def update_primary(
     context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
 ) -> None:
-    """Follow the primary that issued a token. Raises BadRequest without any change."""
+    """Follow the primary that issued an activation token. On BadRequest, nothing has changed."""
     token = decode_token(encoded_token)
     state = context.store.read_latest()
     _require_secondary(state)

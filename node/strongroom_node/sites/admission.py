@@ -25,7 +25,7 @@ from strongroom_node.tokens.ids import generate_service_token
 from strongroom_storage.errors import WriteFenced
 
 PATH_DISABLED: Final = "path disabled in replication DR secondary mode"
-"""Vault's text."""
+"""The error message for a path that a secondary does not serve. It is Vault's text."""
 
 OPERATION_TOKEN_FIELD: Final = "dr_operation_token"
 OPERATION_TOKEN_TTL_SECONDS: Final = 24 * 3600.0
@@ -157,7 +157,7 @@ class CoreSiteGate(SiteGate):
         rule = declaration.on_secondary
         if not is_read and declaration.on_secondary_write is not None:
             rule = declaration.on_secondary_write
-        return rule & OnSecondary.NO_REDIRECT if request.namespace else rule  # only root has paths for the site
+        return rule & OnSecondary.NO_REDIRECT if request.namespace else rule  # only root has site-local paths
 
     def _is_read_replica(self) -> bool:
         state = self.store.state
@@ -199,7 +199,7 @@ class CoreSiteGate(SiteGate):
         return route.select_node(path, request.operation) is Where.ANY
 
     async def _wait_for_token(self, token: str) -> None:
-        """Wait for a pull that was sent after now if the token is unknown, so that a new login works at once."""
+        """If the token is unknown, wait for a pull that starts after this call, so that a new login works at once."""
         tree = self._context.namespaces
         arrived_at = time.monotonic()
         while (

@@ -1,4 +1,4 @@
-"""A primary's requests to its secondaries: to find a later timeline, to fence an old primary, and for its losses."""
+"""A primary's requests to other sites: to find a later timeline, fence an old primary, and fetch its loss report."""
 
 import asyncio
 from contextlib import suppress
@@ -32,7 +32,7 @@ _STARTUP_RETRY_SECONDS: Final = 0.25
 
 
 class Announcer:
-    """Exchanges views with the other sites."""
+    """Exchanges each site's description of itself (`SiteView`) with the other sites."""
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
         self._context = context
@@ -42,7 +42,7 @@ class Announcer:
 
     @property
     def knows_later_timeline(self) -> bool:
-        """Return whether the startup query found that this site must be fenced, and that is not yet stored."""
+        """Return whether the startup query found that this site must be fenced, but is not fenced yet."""
         state = self._store.state
         peer_keys = {link.peer_keys for link in state.links.values()}
         return any(link.peer_keys in peer_keys and is_superseded(state, view) for link, view in self._startup_views)
@@ -62,7 +62,7 @@ class Announcer:
         self._startup_views = []
 
     async def run(self) -> None:
-        """Announce this site over every link while it is the primary or is demoted. Ends with replication."""
+        """Announce this site over every link while it is the primary or demoted, until replication is disabled."""
         while self._store.state.is_enabled:
             if self._store.state.phase in {Phase.RUNNING, Phase.DEMOTED}:
                 await asyncio.gather(*map(self._announce, self._store.state.active_links))
@@ -89,7 +89,7 @@ class Announcer:
             if state.phase is Phase.RUNNING and view.report:
                 if view.report != state.merged_report:
                     await self._merge_loss_report(link)
-                # Otherwise a later primary would merge it again, and two such reports would alternate forever.
+                # Acknowledge the report, or a later primary would merge it again, and two would alternate forever.
                 await self._client.call(link, Announce(view.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
         except LinkFailed:
             return  # the status shows the reason

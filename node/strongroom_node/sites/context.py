@@ -27,10 +27,10 @@ from strongroom_storage.codec import pack
 T = TypeVar("T")
 
 LINKS_MAX: Final = 16
-"""Each secondary costs the primary five pulls per second, and pins a view of its store during a full copy."""
+"""Maximum secondaries. Each costs the primary five pulls per second, and an open read view during a full copy."""
 
 _INLINE_BYTES_MAX: Final = 256 << 10
-"""Encrypting and signing a message of this size takes about a millisecond."""
+"""The largest message that is encrypted and signed on the event loop, which takes about a millisecond."""
 
 
 class Contact(msgspec.Struct):
@@ -75,7 +75,7 @@ class SiteContext:
         self.store = SiteStore(self.barrier, is_restoring=self._is_restoring)
         self.contacts: dict[str, Contact] = {}
         self.caught_up_at = -math.inf
-        """The monotonic time before which this secondary has all writes that the primary acknowledged."""
+        """A monotonic time: this secondary has every write that the primary acknowledged before it."""
         self.last_error = ""
         """Why this secondary is not making progress."""
         self.started_time = 0.0
@@ -140,10 +140,10 @@ class SiteContext:
         return True
 
     async def _matches_since_write(self, position: Position) -> bool:
-        """Return whether the log has a position's last write, and no other up to its index. Raises LogTruncated."""
+        """Return whether a position's last write is this log's last write up to its index. Raises LogTruncated."""
         index = position.write_index - 1
         while index < position.index:
-            # The limit admits no entry beyond the position, but all of the empty ones up to it.
+            # The byte limit fits all empty entries up to the position, and no entry beyond it.
             entries = await self.history.read_after(index, (position.index - index) * ENTRY_OVERHEAD_BYTES)
             if not entries or not all(map(position.matches, entries)):
                 return False

@@ -1,4 +1,4 @@
-"""Replace a secondary's shared records with a snapshot of the primary's. The old state stays until it is complete."""
+"""Replace a secondary's shared records with a full copy. The old state stays until the copy is complete."""
 
 import os
 from collections.abc import Awaitable, Callable

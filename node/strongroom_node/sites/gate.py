@@ -23,7 +23,7 @@ class SiteGate:
 
     def __init__(self, store: SiteStore) -> None:
         self.is_restricted = False
-        """Whether requests must pass `admit`. This is all that replication costs a request on a primary."""
+        """Whether requests must pass `admit`. On a primary, this check is replication's only cost per request."""
         self.store = store
         self.store.on_changed.append(self._update_restriction)
 

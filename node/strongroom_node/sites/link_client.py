@@ -34,12 +34,12 @@ from strongroom_storage.crypto.entropy import random_bytes
 T = TypeVar("T")
 
 REQUEST_TIMEOUT_SECONDS: Final = 10.0
-"""Enough for an election at the other site, followed by a transfer of 1 MiB at 2 Mbit/s."""
+"""Default timeout per address: enough for an election at the other site, and then 1 MiB at 2 Mbit/s."""
 
 NONCE_BYTES: Final = 16
 
 _ATTEMPTS_MAX: Final = 4
-"""One attempt may find the session unknown, one may only obtain a ticket, and the active node may then change."""
+"""Maximum attempts per address. An unknown session, a missing ticket and a new active node each cost a retry."""
 
 _REASON_CHARACTERS_MAX: Final = 300
 _HEADERS: Final = {"Content-Type": MEDIA_TYPE, "X-Vault-Request": "true"}
@@ -103,11 +103,11 @@ class LinkClient:
         await web.close()
 
     def drop_sessions(self) -> None:
-        """Forget all link sessions, including those of requests in flight."""
+        """Discard all link sessions, including those of requests in flight."""
         self._sessions = {}
 
     async def _exchange(self, link: Link, address: str, body: RequestBody, timeout_seconds: float) -> LinkResponse:
-        """Send a request until it has a valid ticket. After a failure, the next request is signed."""
+        """Send a request, and retry until its ticket is accepted. A failure discards the link session."""
         sessions = self._sessions  # `drop_sessions` may replace the attribute meanwhile
         session = sessions.pop(link.public_keys, None) if isinstance(body, SESSION_REQUESTS) else None
         if session is not None and session.is_expired(time.monotonic()):
@@ -120,7 +120,7 @@ class LinkClient:
             except LinkRejected:
                 if session is None:
                     raise
-                session = None  # the other site does not know it, so only a signed request gets a meaningful response
+                session = None  # the other site does not know the session, so retry with a signed request
                 continue
             ticket = response.ticket
             if not (isinstance(response.body, Rejection) and response.body.needs_ticket):

@@ -89,10 +89,10 @@ class LinkServer:
             request = _decode_request(await run_in_thread_if_large(len(message), partial(decrypt, message)))
             if not is_signed and not isinstance(request.body, SESSION_REQUESTS):
                 raise BadRequest("this request must be signed")
-            body = await self._dispatch_once(link, sender, request)
+            body = await self._redeem_ticket_and_dispatch(link, sender, request)
             view = None if isinstance(body, Rejection) else self._context.build_view()
             key_share = b""
-            # A session must not renew itself. A replayed request, or one before the activation, must not evict one.
+            # A session must not renew itself. A replayed or pre-activation request must not evict a session.
             if request.key_share and is_signed and not isinstance(body, Rejection):
                 agreement = KeyAgreement(link.public_keys, sender, random_bytes(KEY_BYTES))
                 sessions.add(agreement.derive_server_session(request.key_share, time.monotonic()))
@@ -119,7 +119,7 @@ class LinkServer:
         self._tickets.setdefault(link.public_keys, deque(maxlen=TICKETS_MAX)).append(ticket)
         return ticket
 
-    async def _dispatch_once(self, link: Link, sender: bytes, request: LinkRequest) -> ResponseBody:
+    async def _redeem_ticket_and_dispatch(self, link: Link, sender: bytes, request: LinkRequest) -> ResponseBody:
         """Consume the request's ticket, so that a recorded request cannot be replayed, and then handle it."""
         tickets = self._tickets.get(link.public_keys)
         if tickets is None or request.ticket not in tickets:

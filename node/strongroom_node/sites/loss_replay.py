@@ -19,7 +19,7 @@ _log = structlog.get_logger("replication")
 
 
 async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
-    """Revoke what the report lists. Return it without the revocations, and with the names that only this site has."""
+    """Revoke what the report lists. Return the report without revocations, and with API paths resolved on this site."""
     tree = context.namespaces
     unrevoked: list[UnrevokedLease] = []
     for namespace_id, revocations in report.revocations.items():
@@ -68,7 +68,10 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
 
 
 async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:
-    """Make the leases due that the old primary revoked, and those that only it knew. Return those without a mount."""
+    """Schedule the revocation of the lost leases, and of the leases that the old primary revoked.
+
+    Return the lost leases whose mount this site lacks.
+    """
     revoked = [
         lease_id
         async for lease_id in iter_yielding(revocations.lease_ids)

@@ -12,7 +12,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 _PAGES_MAX: Final = 7
-"""The report is stored in one transaction, of at most 8 MiB. That is room for about 100,000 changes."""
+"""Maximum records of a stored report. They must fit one 8 MiB transaction, and hold about 100,000 changes."""
 
 _PAGE_KEYS: Final = [SITE_PREFIX + b"lost/%d" % number for number in range(_PAGES_MAX)]
 
@@ -89,7 +89,7 @@ def read(barrier: Barrier) -> LossReport:
 
 
 def build_records(report: LossReport | None) -> dict[bytes, bytes | None]:
-    """Return the records that replace the stored report. One that is too large is truncated, and is then not exact."""
+    """Return the records that replace the stored report. An oversized report is truncated and marked inexact."""
     encoded = b"" if report is None else msgpack.encode(report)
     while report is not None and len(encoded) > _PAGES_MAX * VALUE_BYTES_MAX:
         report = _halve_report(report)

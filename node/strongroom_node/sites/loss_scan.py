@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 _READ_BYTES_MAX: Final = 256 << 10
 _SLICE_KEYS: Final = 500
-"""The log and the keys are processed in slices of a few milliseconds."""
+"""Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
 
 async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
@@ -36,7 +36,7 @@ async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
 
 
 async def build_loss_report(context: SiteContext, last_surviving: Position | None) -> LossReport:
-    """List what this site changed after a position. Without the log, deletions are unknown and it is not exact."""
+    """List what this site changed after a position. If the log is truncated, the report lacks deletions."""
     if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
     try:
@@ -101,7 +101,7 @@ class _RevocationCollector:
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
         self._revocations: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
-        self._orphaning: set[str] = set()
+        self._orphaning_tokens: set[str] = set()
         self._due_times: dict[str, float] = {}  # the latest expiry of each token that the log mentions
 
     def add(self, full_key: bytes, *, is_deleted: bool) -> None:
@@ -113,7 +113,7 @@ class _RevocationCollector:
             parent, _, child = key.removeprefix("token/parent/").partition("/")
             stored = self._barrier.read(full_key.removesuffix(key.encode()) + b"token/id/" + child.encode())
             if stored is not None and not decode_entry(stored).revoked:
-                self._orphaning.add(parent)
+                self._orphaning_tokens.add(parent)
         elif key.startswith("lease/due/"):
             due_at, name = parse_due_key(key.removeprefix("lease/due/"))
             token = name.rpartition("/")[2].partition(".")[0]
@@ -135,7 +135,7 @@ class _RevocationCollector:
         return self._tree.open(namespace_id).components.secrets.describe_account(lease)
 
     async def _collect_reservations(self) -> None:
-        """Find the records that hold a lost lease's ID. Without its reservation, an engine deletes no object."""
+        """Find the records that hold a lost lease's ID. An engine deletes only the objects that a lease reserved."""
         async for full_key in pace(self._engine_keys if self._lease_ids else ()):
             if (value := self._barrier.read(full_key)) is not None and value in self._lease_ids:
                 namespace_id, key = split_namespace(full_key.decode())
@@ -150,5 +150,7 @@ class _RevocationCollector:
                 if DUE_IMMEDIATELY < self._due_times.get(token, 0.0) <= self._now:
                     revocations.expired_tokens.append(token)
                 else:
-                    (revocations.orphaning_tokens if token in self._orphaning else revocations.tokens).append(token)
+                    (revocations.orphaning_tokens if token in self._orphaning_tokens else revocations.tokens).append(
+                        token
+                    )
         return dict(self._revocations)

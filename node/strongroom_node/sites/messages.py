@@ -17,10 +17,10 @@ LINK_PATH: Final = "sys/replication/dr/link"
 MEDIA_TYPE: Final = "application/octet-stream"
 
 REQUEST_BYTES_MAX: Final = 9 << 20
-"""The largest request holds one chunk of usage counters, of at most 8 MiB."""
+"""Size limit of a request. The largest one holds one chunk of usage counters, of at most 8 MiB."""
 
 RESPONSE_BYTES_MAX: Final = 40 << 20
-"""The largest response holds one command, of at most 32 MiB."""
+"""Size limit of a response. The largest one holds one command, of at most 32 MiB."""
 
 TOKEN_CHARACTERS_MAX: Final = 16 << 10
 _TOKEN_PREFIX: Final = "dra."
@@ -55,7 +55,7 @@ class Activate(SiteMessage, frozen=True, tag="activate"):
 
 
 class Announce(SiteMessage, frozen=True, tag="announce"):
-    """A request that exchanges the views. The receiver stops offering the loss report `merged_report`."""
+    """A request that exchanges `SiteView`s. The other site stops offering the loss report with ID `merged_report`."""
 
     merged_report: str = ""
 
@@ -63,7 +63,7 @@ class Announce(SiteMessage, frozen=True, tag="announce"):
 class Pull(SiteMessage, frozen=True, tag="pull"):
     """A request for the commands after a position.
 
-    `keyring_hash` identifies the secondary's keys, and `encryptions` counts their uses since the last pull.
+    `keyring_hash` identifies the secondary's keys, and `encryptions` counts its encryptions since the last pull.
     """
 
     position: Position
@@ -93,8 +93,8 @@ class UsageReport(SiteMessage, frozen=True, tag="usage"):
 class Shipment(SiteMessage, frozen=True, tag="shipment"):
     """The response to a pull.
 
-    With `is_complete`, the commands reach what was the end of the log when the pull arrived, at `time`. The sender's
-    phase was then `phase`.
+    `time` and `phase` are the sender's time and phase when the pull arrived. `is_complete` means that the commands
+    include everything that the log held at that time.
     """
 
     result: Literal["commands", "truncated", "diverged"]

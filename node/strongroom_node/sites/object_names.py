@@ -41,7 +41,7 @@ _OMITTED_PREFIXES: Final = (
     *("core/trash/", "sys/quota/changes"),
     *("events/", "webhooks/state/", "webhooks/queue/"),
 )
-"""Tokens, leases, counters, and records that only change with an object that is reported.
+"""Keys that the report omits: tokens, leases, counters, and records that only change with a reported object.
 
 Any other key without a path is reported as it is, so that an exact report includes the records of a new feature.
 """
@@ -56,7 +56,7 @@ def split_namespace(key: str) -> tuple[str, str]:
 
 
 class ObjectNames:
-    """Names keys by this site's namespaces and mounts."""
+    """Translates storage keys into API paths, using this site's namespaces and mounts."""
 
     def __init__(self, tree: NamespaceTree) -> None:
         self._tree = tree
@@ -73,14 +73,14 @@ class ObjectNames:
         return LostChange(path, is_deleted) if path else None
 
     def _find_path(self, key: str) -> str:
-        """Return the object's path, or "" for no object. Raises KeyError if this site cannot name it."""
+        """Return the object's path, or "" for no object. Raises KeyError if this site cannot resolve the key."""
         namespace_id, key = split_namespace(key)
         if key.startswith(NAMESPACES_PREFIX + "id/"):
             return "sys/namespaces/" + self._get_namespace_path(key.rpartition("/")[2]).rstrip("/")
         directory, _, relative_key = key.partition("/")
         if directory in {"logical", "auth"}:
             uuid, _, name = relative_key.partition("/")
-            path = _name_mount_record(self._get_mount(namespace_id, uuid), name)
+            path = _build_mount_record_path(self._get_mount(namespace_id, uuid), name)
         elif key.startswith(("core/mounts/", "core/auth/")):
             mount = self._get_mount(namespace_id, key.rpartition("/")[2])
             path = ("sys/" if mount.is_auth else "sys/mounts/") + mount.path.rstrip("/")
@@ -125,8 +125,8 @@ class ObjectNames:
         return self._mounts[namespace_id][uuid]
 
 
-def _name_mount_record(mount: Mount, name: str) -> str:
-    """Return a secret's mount and name. Other engines name their records after their paths, as in `role/web`."""
+def _build_mount_record_path(mount: Mount, name: str) -> str:
+    """Return the API path of a mount's record, or "". Engines other than KV name a record after its path."""
     if not is_kv_mount(mount) or name == "config":
         return mount.path + name
     directory, _, secret = name.partition("/")

@@ -65,7 +65,7 @@ class LogReceiver:
             await asyncio.sleep(delay)
 
     def reset(self) -> None:
-        """Start without a delay, because the operator has named a primary."""
+        """Clear the copy backoff, the catch-up time and the last error, because the primary has changed."""
         self._consecutive_copies = 0
         self.caught_up_primary_time = 0.0
         self._context.last_error = ""
@@ -78,10 +78,10 @@ class LogReceiver:
         request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
         shipment, view = await self._client.call(link, request, Shipment, timeout_seconds)
         await observe_peer(context, link, view)
-        if shipment.keyring and self._is_current(link, progress):
+        if shipment.keyring and self._is_pull_still_valid(link, progress):
             is_adopted = await context.adopt_keyring(shipment.keyring)
             shipment = shipment if is_adopted else Shipment("truncated", phase=shipment.phase)
-        if not self._is_current(link, progress):
+        if not self._is_pull_still_valid(link, progress):
             return replace(shipment, is_complete=False)
         if shipment.result == "commands":
             await self._apply(shipment, progress, view)
@@ -120,8 +120,8 @@ class LogReceiver:
     def _count_copy(self) -> None:
         self._consecutive_copies += 1
 
-    def _is_current(self, link: Link, progress: Progress) -> bool:
-        """Return whether the role, the primary and the position are still those of a pull."""
+    def _is_pull_still_valid(self, link: Link, progress: Progress) -> bool:
+        """Return whether the role, the primary and the position are unchanged since a pull was sent."""
         state = self._store.read_latest()
         upstream = state.links.get(state.upstream)
         is_following = state.phase is Phase.STREAMING and upstream is not None and upstream.peer_keys == link.peer_keys

@@ -30,7 +30,7 @@ UNFORCED_PROBE_TIMEOUT_SECONDS: Final = 25.0
 """How long a promotion waits for all addresses together, without `force`. A slow primary must not cause a loss."""
 
 CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
-"""How long a promotion pulls from a primary that responds. Clients time out after a minute."""
+"""How long a promotion pulls from a primary that responds. It must finish within the clients' 60 s timeout."""
 
 _APPLY_POLL_INTERVAL_SECONDS: Final = 0.005
 
@@ -88,7 +88,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
     progress = store.read_progress()
     _require_promotable(context, state, is_forced=is_forced)
     start = context.build_end_position()
-    if state.timelines[-1].site == context.site_id:  # it continues its own history
+    if state.timelines[-1].site == context.site_id:  # this site was the last primary
         fork = start
         last_time = context.now()
         is_exact = False
@@ -126,7 +126,7 @@ def _require_promotable(context: SiteContext, state: SiteState, *, is_forced: bo
 
 
 async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogReceiver", *, is_forced: bool) -> bool:
-    """Pull what the primary still has to offer. Return whether it is demoted and this site has all its writes."""
+    """Pull the primary's remaining writes. Return whether the primary is demoted and this site has all its writes."""
     state = context.store.read_latest()
     link = state.links.get(state.upstream)
     if link is None or state.timelines[-1].site == context.site_id:

@@ -21,15 +21,15 @@ from strongroom_storage.errors import StoreCorrupt
 _log = structlog.get_logger("replication")
 
 SHIPMENT_BYTES_MAX: Final = 1 << 20
-"""The secondary applies a shipment as one command, which blocks its event loop like two full group commits."""
+"""Size limit of a shipment. Applying one blocks the secondary's event loop as long as two full group commits."""
 
 COPY_PART_BYTES: Final = 1 << 20
 
 PULL_WAIT_SECONDS: Final = 0.5
-"""How long a pull waits for a write. An idle secondary's lag stays below twice this."""
+"""How long a pull waits for a write. An idle secondary's lag stays below twice this time."""
 
-COPY_IDLE_SECONDS: Final = 60.0
-"""An abandoned copy is closed after this time, because its view keeps the store from reusing pages."""
+COPY_IDLE_TIMEOUT_SECONDS: Final = 60.0
+"""An abandoned copy is closed after this time, because its read view keeps the store from reusing pages."""
 
 
 @dataclass(slots=True)
@@ -56,7 +56,7 @@ class LogSender:
         context = self._context
         history = self._context.history
         position = pull.position
-        phase = await self._confirm_source(link)
+        phase = await self._confirm_may_serve(link)
         end = history.end.log_index
         now = context.now()
         if position.site != context.site_id:
@@ -70,7 +70,7 @@ class LogSender:
             entries = await history.read_after(position.index, SHIPMENT_BYTES_MAX)
         except LogTruncated:
             return Shipment("truncated", phase=phase)
-        self._require_source(link)
+        self._require_may_serve(link)
         keyring = context.get_keyring()
         context.barrier.keys.by_term[keyring.active.term].encryptions += max(pull.encryptions, 0)
         new_position = position.advance(entries)
@@ -87,17 +87,17 @@ class LogSender:
     async def read_copy_part(self, link: Link, request: CopyRequest) -> CopyPart:
         """Return the next part of a snapshot of the shared records. Raises BadRequest if it must start again."""
         if not request.offset:
-            await self._confirm_source(link)
+            await self._confirm_may_serve(link)
             self._close_copy(link.id)
             self._copies[link.id] = self._start_copy(request.id)
             _log.info("full copy started", id=link.id)
-        self._require_source(link)
+        self._require_may_serve(link)
         copy = self._copies.get(link.id)
         if copy is None or (copy.id, copy.offset) != (request.id, request.offset):
             raise BadRequest("the full copy was interrupted")
         if copy.expiry is not None:
             copy.expiry.cancel()
-        copy.expiry = asyncio.get_running_loop().call_later(COPY_IDLE_SECONDS, self._close_copy, link.id)
+        copy.expiry = asyncio.get_running_loop().call_later(COPY_IDLE_TIMEOUT_SECONDS, self._close_copy, link.id)
         copy.offset = -1  # no other request may read meanwhile
         try:
             data, is_last = await asyncio.to_thread(_read_part, copy.chunks)
@@ -116,17 +116,18 @@ class LogSender:
         for link_id in list(self._copies):
             self._close_copy(link_id)
 
-    async def _confirm_source(self, link: Link) -> Phase:
-        """Return the phase once this node has applied every acknowledged write."""
+    async def _confirm_may_serve(self, link: Link) -> Phase:
+        """Wait until this node has applied every acknowledged write, check the link, and return the phase."""
         await self._context.require_active()
-        return self._require_source(link)
+        return self._require_may_serve(link)
 
-    def _require_source(self, link: Link) -> Phase:
+    def _require_may_serve(self, link: Link) -> Phase:
+        """Return the phase. Raises unless this site is a running or demoted primary and the link is not revoked."""
         if self._context.store.is_unloaded:
             raise Sealed
         state = self._context.store.state
         current = state.links.get(link.id)
-        if current is None or current.peer_keys != link.peer_keys:  # it must not get the key that revocation adds
+        if current is None or current.peer_keys != link.peer_keys:  # must not get the key added on revocation
             raise BadRequest("this secondary was revoked")
         if state.phase not in {Phase.RUNNING, Phase.DEMOTED}:
             raise BadRequest('the other site is not the primary; link this site to the primary with "replication link"')

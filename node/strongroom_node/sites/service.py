@@ -1,4 +1,4 @@
-"""Replication as the core uses it: assembles the parts, and follows the node's lifecycle."""
+"""The replication service: assembles the replication components, and follows the node's lifecycle."""
 
 import asyncio
 import math
@@ -37,7 +37,7 @@ STATUS_KIND: Final = "site-status"
 """A request to the active node for its `ActiveStatus`."""
 
 STATUS_INTERVAL_SECONDS: Final = 0.25
-"""How often a secondary's standby learns the lag. This adds to its own."""
+"""How often a secondary's standby queries the active node for the lag. The interval adds to the standby's lag."""
 
 STATUS_TIMEOUT_SECONDS: Final = 2.0
 
@@ -83,7 +83,7 @@ class ReplicationService:
     # --- lifecycle
 
     def on_unsealed(self) -> None:
-        """Load the role before any request is handled. A primary holds requests back until `query_other_sites`."""
+        """Load the role before any request is handled. A primary delays requests until `query_other_sites` ends."""
         self.context.caught_up_at = -math.inf
         self.context.started_time = self.context.now()
         self.store.reload()
@@ -174,7 +174,7 @@ class ReplicationService:
     async def send_usage(self, namespace_id: str, chunk: bytes) -> None:
         """Send a secondary's usage counters to the primary. Raises Unavailable or CommitUnknown."""
         state = self.store.state
-        if state.phase is not Phase.STREAMING or self.context.lag_seconds > status.CONNECTED_SECONDS:
+        if state.phase is not Phase.STREAMING or self.context.lag_seconds > status.CONTACT_TIMEOUT_SECONDS:
             raise Unavailable("the primary is unreachable")
         try:
             await self.client.call(state.links[state.upstream], UsageReport(namespace_id, chunk), Acknowledgment)

@@ -17,7 +17,7 @@ from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
 
 REPLICATION_FORMAT: Final = 3
-"""The first format whose nodes know the roles. An older active node on a secondary would revoke leases."""
+"""The first format that supports site roles. An older active node on a secondary would revoke leases."""
 
 KEEP_LOG_BYTES_DEFAULT: Final = 1 << 30
 MAX_STALENESS_SECONDS_DEFAULT: Final = 10.0
@@ -26,7 +26,7 @@ PROGRESS_KEY: Final = SITE_PREFIX + b"progress"
 
 
 class Phase(StrEnum):
-    """What a site is doing: the `state` of its status. All after `RUNNING` are phases of a secondary."""
+    """What a site is doing: the `state` of its status. The members after `RUNNING` are phases of a secondary."""
 
     DISABLED = "disabled"
     RUNNING = "running"
@@ -137,7 +137,7 @@ _decode_progress: Final = msgpack.Decoder(Progress).decode
 
 
 class SiteStore:
-    """Reads and writes the records, and keeps the barrier's write fence in step with the role.
+    """Reads and writes the site's state and progress, and updates the barrier's write fence when the role changes.
 
     Call `refresh` after each applied entry. Requests then read `state` without touching the store.
     """
@@ -188,7 +188,7 @@ class SiteStore:
         self.is_unloaded = True
 
     def read_latest(self) -> SiteState:
-        """Return the state including writes in flight. Pass a change of it to `write` without awaiting in between."""
+        """Return the state including writes in flight. Do not await between this call and `write`."""
         stored = self._read_latest(SITE_STATE_KEY)
         return _DISABLED if stored is None else _decode_state(stored)
 
@@ -225,7 +225,7 @@ class SiteStore:
         return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, replicated=operations)
 
     def set_frozen(self, *, is_frozen: bool) -> None:
-        """Start or stop rejecting local writes too, which the installation of a full copy would discard."""
+        """Freeze or unfreeze the store. While frozen it also rejects local writes, which a full copy would discard."""
         self._is_frozen = is_frozen
         self._update_fence()
 

@@ -10,7 +10,7 @@ from strongroom_node.sites.receiver import DIVERGED
 from strongroom_node.sites.state import Link, Phase
 from strongroom_node.telemetry.metrics import MetricReading
 
-CONNECTED_SECONDS: Final = 5.0
+CONTACT_TIMEOUT_SECONDS: Final = 5.0
 """A site that has sent nothing for this long is disconnected. A secondary pulls at least twice per second."""
 
 
@@ -48,7 +48,7 @@ def build_status(context: SiteContext) -> dict[str, Any]:
 
 def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:
     contact = context.get_contact(link.id)
-    is_connected = bool(contact.time) and context.now() - contact.time < CONNECTED_SECONDS
+    is_connected = bool(contact.time) and context.now() - contact.time < CONTACT_TIMEOUT_SECONDS
     description: dict[str, Any] = {
         "node_id": link.id,
         "api_address": contact.address or next(iter(link.addresses), ""),

@@ -28,7 +28,7 @@ from strongroom_storage.errors import StoreLocked
 
 _log = structlog.get_logger("strongroom.database")
 
-_WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 -- compared with, not bound
+_WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 -- compared with, not bound
 
 
 def build_dialect(config: ServerConfig) -> DatabaseDialect:
@@ -129,6 +129,6 @@ def _choose_advertised_address(config: ServerConfig, port: int) -> str:
             raise ConfigInvalid(f"api_addr is not a URL: {config.api_addr}") from None
         address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     host = address.rpartition(":")[0]
-    if host.strip("[]") in _WILDCARDS:
+    if host.strip("[]") in _WILDCARD_HOSTS:
         address = f"{get_hostname()}:{address.rpartition(':')[2]}"
     return validate_address(address)

@@ -25,7 +25,7 @@ NODE_ID_FILE: Final = "node-id"
 CLUSTER_PORT: Final = 8201
 
 VOTER_FILE: Final = "ballot-of"
-"""Records the node ID under which a data directory votes. `node-id` holds only the ID generated if none is set."""
+"""The file with the node ID that owns the data directory. `node-id` holds only a generated default ID."""
 
 
 def build_raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:

@@ -30,7 +30,7 @@ SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 
 @dataclass(frozen=True, slots=True)
 class StorageTransfer:
-    """Export and import for one storage type. All raise StorageError or ConfigInvalid without changing anything."""
+    """Export and import for one storage type. A call that raises StorageError or ConfigInvalid changes nothing."""
 
     open_state: Callable[[ServerConfig], AbstractAsyncContextManager[ExportedState]]
     import_state: Callable[[ServerConfig, ExportedState], Coroutine[Any, Any, None]]

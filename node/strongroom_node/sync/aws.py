@@ -1,8 +1,8 @@
 """The client of AWS Secrets Manager.
 
-Vault's IAM policy allows no reads, so the ARN from `CreateSecret` proves ownership: its random suffix distinguishes a
-secret from a later one with the same name. If that response is lost, the call is repeated with the same idempotency
-token and value, and returns the ARN again.
+The IAM policy in Vault's documentation allows no reads, so the ARN from `CreateSecret` proves ownership: its random
+suffix distinguishes a secret from a later one with the same name. If that response is lost, the call is repeated with
+the same idempotency token and value, and returns the ARN again.
 """
 
 import os
@@ -21,7 +21,7 @@ from strongroom_node.sync.store import compute_digest
 from strongroom_storage.crypto.entropy import random_uuid
 
 SESSION_REUSE_SECONDS: Final = 1800.0
-"""Half the default lifetime of an assumed role's session."""
+"""How long the credentials of an assumed role are cached: half the default lifetime of its session."""
 
 _SERVICE: Final = "secretsmanager"
 _NOT_FOUND_CODE: Final = "ResourceNotFoundException"
@@ -121,7 +121,7 @@ class SecretsManager:
         return None if is_retry else value
 
     async def _find_own_arn(self, name: str) -> str:
-        """Identify a secret by its tag, as is necessary after a restore. This needs an optional permission."""
+        """Return the ARN of a secret with our owner tag, as after a restore. Needs permission for `DescribeSecret`."""
         try:
             description = await self._call("DescribeSecret", SecretId=name)
         except aws.AWSErrorResponse as error:

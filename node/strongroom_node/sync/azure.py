@@ -15,7 +15,7 @@ from strongroom_node.sdk.system import SystemView
 from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
 
 TRANSITION_TIMEOUT_SECONDS: Final = 30.0
-"""Deletion and recovery are asynchronous, and usually take a few seconds."""
+"""How long a write waits for an asynchronous deletion or recovery, which usually takes a few seconds."""
 
 _SOFT_DELETED_CODE: Final = "ObjectIsDeletedButRecoverable"
 
@@ -45,7 +45,7 @@ class KeyVaultSecrets:
         self._tags = tags
 
     async def put(self, name: str, value: str, _receipt: Receipt) -> None:
-        """Add a version to a secret. If this destination has soft-deleted it, recover it first: it holds the name."""
+        """Add a version to a secret. First recover our soft-deleted secret of that name, which blocks the write."""
         await self._has_own_secret("secrets", name)
         body = {"value": value, "tags": self._tags}
         write = partial(

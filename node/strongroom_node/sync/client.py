@@ -1,4 +1,4 @@
-"""The interface of a cloud's client, and the clients of one namespace."""
+"""The interface of a destination's client, and the cache of one namespace's clients."""
 
 import sys
 from collections.abc import Awaitable, Callable, Mapping
@@ -12,7 +12,7 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES
 from strongroom_node.sync.records import Destination
 
 VAULT_TAG: Final = "hashicorp:vault"
-"""Vault's tag, which the IAM policies in its documentation have as a condition."""
+"""The tag that Vault sets on remote secrets. The IAM policies in Vault's documentation require it."""
 OWNER_TAG: Final = "strongroom-owner"
 """Identifies the cluster, namespace and destination that created a remote secret."""
 
@@ -48,8 +48,9 @@ class Receipt:
 class DestinationClient(Protocol):
     """Writes and deletes the secrets of one destination.
 
-    Both calls are idempotent, and raise ForeignSecret instead of changing another owner's secret. SystemUnreachable
-    means an outage or throttling, SystemRejected invalid credentials, and any other RequestError a rejected call.
+    `put` and `delete` are idempotent, and raise ForeignSecret instead of changing another owner's secret. They raise
+    SystemUnreachable for an outage or throttling, SystemRejected for invalid credentials, and another RequestError
+    for a rejected call.
     """
 
     url: str

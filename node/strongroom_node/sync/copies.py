@@ -14,9 +14,9 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES, Destinatio
 from strongroom_node.sync.records import SECRET_KEY, SECRET_PATH, Association, Destination
 
 KEYS_MAX: Final = 200
-"""Keys of a secret that is synced by key. One transaction claims all their names, in about 10 ms."""
+"""Most keys in a secret with `secret-key` granularity. One transaction claims all their names, in about 10 ms."""
 KEY_CHARACTERS_MAX: Final = 512
-"""The longest name that any destination allows."""
+"""Length limit of a secret's key, equal to the longest remote name that any destination allows."""
 
 _DEFAULT_TEMPLATES: Final = {
     SECRET_PATH: "vault/{{ .MountAccessor }}/{{ .SecretPath }}",
@@ -40,7 +40,7 @@ def select_template(destination: Destination) -> str:
 def plan_copies(
     destination: Destination, association: Association, namespace: Namespace, body: bytes
 ) -> dict[str, SecretCopy]:
-    """Return the remote secrets for a version's JSON, by name. Raises BadRequest if the cloud cannot store them."""
+    """Return the remote secrets for a KV version's JSON, by name. Raises BadRequest if the cloud cannot store them."""
     cloud = DESTINATION_TYPES[destination.type]
     copies: dict[str, SecretCopy] = {}
     fields = _build_fields(destination, association, namespace)

@@ -45,7 +45,7 @@ class DestinationType:
     is_case_sensitive: bool = True
     allows_empty_values: bool = False
     account_fields: tuple[str, ...] = ()
-    """The first of these settings that is set selects the account. A key vault or project belongs to one anyway."""
+    """The settings that select the account, by priority. Empty if the key vault or project already implies it."""
 
     def get_account(self, settings: Mapping[str, object]) -> object:
         """Return the setting that decides which account receives the secrets, or None."""

@@ -1,8 +1,8 @@
 """The client of GCP Secret Manager.
 
 With the permission `secretmanager.secrets.get`, the owner label proves that this destination created a secret. Vault's
-list of permissions lacks it. The proof is then a conditional call: an update with the secret's stored etag or, if that
-is out of date, the destruction of the destination's latest version with its etag.
+documentation does not list that permission. Without it, the proof is a conditional update with the secret's stored
+etag. If that etag is stale, the client destroys the last version that it wrote, conditional on that version's etag.
 """
 
 import base64
@@ -21,12 +21,12 @@ from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
 
 API: Final = "https://secretmanager.googleapis.com/v1"
 STALE_VERSIONS_MAX: Final = 16
-"""Versions that one write destroys. There is more than one only after lost responses or another client's writes."""
+"""Most old versions that one write destroys. Several exist only after lost responses or another client's writes."""
 
 _LABEL_CHARACTERS_MAX: Final = 63
 _UNKNOWN_OWNER_HINT: Final = "delete it in GCP, or grant secretmanager.secrets.get if this destination created it"
 _CONFLICT_CODES: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
-_NO_RECEIPT: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
+_EMPTY_RECEIPT: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
 
 
 class _Resource(msgspec.Struct):
@@ -93,7 +93,7 @@ class SecretManager:
 
     async def put(self, name: str, value: str, receipt: Receipt) -> None:
         """Add a version to a secret, and destroy the earlier ones, which would stay readable and be billed."""
-        if not await self._find_own_secret(name, receipt):
+        if not await self._verify_ownership(name, receipt):
             await self._create(name, receipt)
         body = {"payload": {"data": base64.b64encode(value.encode()).decode()}}
         url = f"{self._secrets_url}/{name}:addVersion"
@@ -109,7 +109,7 @@ class SecretManager:
     async def delete(self, name: str, receipt: Receipt) -> None:
         """Delete a secret with all its versions."""
         try:
-            if await self._find_own_secret(name, receipt):
+            if await self._verify_ownership(name, receipt):
                 query = {"etag": receipt.get("etag")}
                 await self._gcp.call("DELETE", f"{self._secrets_url}/{name}", operation="delete a secret", query=query)
         except CloudError as error:
@@ -130,9 +130,9 @@ class SecretManager:
             if error.code == "ALREADY_EXISTS":
                 raise ForeignSecret(name, _UNKNOWN_OWNER_HINT) from error
             raise
-        await receipt.save(**_NO_RECEIPT | {"etag": convert_response(response, _Resource).etag})
+        await receipt.save(**_EMPTY_RECEIPT | {"etag": convert_response(response, _Resource).etag})
 
-    async def _find_own_secret(self, name: str, receipt: Receipt) -> bool:
+    async def _verify_ownership(self, name: str, receipt: Receipt) -> bool:
         """Return whether this destination owns a secret with this name, and update its labels and stored etag."""
         try:
             response = await self._gcp.call("GET", f"{self._secrets_url}/{name}", operation="read a secret's labels")

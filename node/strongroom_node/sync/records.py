@@ -37,11 +37,11 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     granularity: str = SECRET_PATH
     tags: dict[str, str] = {}
     purged_at: float = 0.0
-    """When its deletion was requested. The sync task deletes it after deleting its last association."""
+    """When the destination's deletion was requested. The sync task deletes it after its last association."""
     is_abandoned: bool = False
     """Whether the deletion leaves the remote secrets in place."""
     sweep_after: str | None = None
-    """The cursor of a sweep, in which the task queues every association whose ID follows it; None without one."""
+    """The sweep's cursor: associations with a greater secret ID are still to be queued. None if no sweep runs."""
     is_sweep_forced: bool = False
     """Whether the sweep also sends the secrets that have not changed."""
 
@@ -67,13 +67,13 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     template: str
     granularity: str
     names: dict[str, str] = {}
-    """The remote names that it has claimed, each with its key of the secret; "" means the whole secret."""
+    """Maps each claimed remote name to the secret's key that is synced there; "" means the whole secret."""
     status: SyncStatus = SyncStatus.PENDING
     error: str = ""
     updated_at: float = msgspec.field(name="updated", default=0.0)
     due_at: float = msgspec.field(name="due", default=0.0)
     change_count: int = msgspec.field(name="changes", default=0)
-    """Counts the times it was queued, so that a delivery notices a change that it has missed."""
+    """Counts how often the association was queued, so that a delivery notices a change that it has missed."""
     failure_count: int = msgspec.field(name="failures", default=0)
     is_removed: bool = False
     is_forced: bool = False

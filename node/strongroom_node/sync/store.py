@@ -10,7 +10,7 @@
 | `remote/<type>/<name>/<hash of the remote name>` | `RemoteSecret` |
 
 A secret's ID is its mount's accessor and a hash of its path, so the longest path fits into every key.
-Methods that take a transaction join it, whatever its view.
+A method's `key` is a destination's `<type>/<name>`. Its `tx` may be a transaction of any view.
 """
 
 import hashlib
@@ -32,7 +32,7 @@ from strongroom_storage.view import StorageView
 PREFIX: Final = "sync/"
 TASK_KIND: Final = "sync"
 BATCH_SIZE: Final = 32
-"""Associations that one transaction queues, which takes about 3 ms."""
+"""How many associations one transaction queues, which takes about 3 ms."""
 
 _encode: Final = msgpack.Encoder().encode
 _decode_config: Final = msgpack.Decoder(SyncConfig).decode

@@ -23,10 +23,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 AUTHORIZATIONS_MAX: Final = 128
-"""Authorizations of one request. Each check of the request resolves all of them."""
+"""Maximum authorizations of one request. Each check of the request resolves all of them."""
 
 _LISTING_BATCH_SIZE: Final = 16
-"""Requests that a listing describes before it yields, in about a millisecond."""
+"""How many requests a listing describes between yields to the event loop, which takes about a millisecond."""
 
 
 class _Reviewer:
@@ -111,14 +111,14 @@ async def _load_acl(components: Components, request: Request) -> ACL:
     return await components.acl_resolver.load_acl(request.auth, request.identity_policies)
 
 
-async def _admit_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:
-    """Admit any token without a `deny`. A condition on `*` must not prevent listing or denying requests."""
+async def _authorize_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:
+    """Authorize any token without a `deny` on the path, even if a control group or MFA on `*` covers the path."""
     acl = await authorize_self_service(components, request, ignores_conditions=True)
     return _Reviewer(components, request, acl, reason)
 
 
 def _find_pending(components: Components, request: Request, tx: Transaction | None = None) -> PendingRequest:
-    """Return the request that the field `accessor` names, as applied or as a transaction sees it. Raises BadRequest."""
+    """Return the pending request that the field `accessor` names, read through `tx` if given. Raises BadRequest."""
     if not request.get("accessor"):
         raise BadRequest("missing accessor")
     store = components.approvals.store
@@ -146,7 +146,7 @@ async def read_request(engine: "SystemEngine", request: Request) -> Response:
 async def list_pending(engine: "SystemEngine", request: Request) -> Response:
     """Return the requests that the caller has sent or may approve."""
     components, store = engine.components, engine.components.approvals.store
-    reviewer = await _admit_reviewer(components, request)
+    reviewer = await _authorize_reviewer(components, request)
     descriptions = []
     for number, key in enumerate(store.list_keys(), 1):
         pending = store.find_by_key(key)
@@ -188,7 +188,7 @@ async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> 
     components, store = engine.components, engine.components.approvals.store
     reason = request.get("reason", "")
     require_printable_reason(reason)
-    reviewer = await _admit_reviewer(components, request, reason)
+    reviewer = await _authorize_reviewer(components, request, reason)
     with store.view.transaction() as tx:
         pending = _find_pending(components, request, tx)
         if reviewer.is_requester(pending):

@@ -32,7 +32,7 @@ class SharedSystemState:
 
 
 class SystemEngine(Engine):
-    """The system backend, the only engine with access to its entire namespace, and in root to the entire node."""
+    """The system backend. It alone can access its entire namespace and, in the root namespace, the entire node."""
 
     def __init__(
         self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState

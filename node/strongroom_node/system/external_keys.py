@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 CONFIGS_MAX: Final = 64
-"""Per namespace. Every process keeps a client and a queue for each configuration that it uses."""
+"""Maximum configurations per namespace. Every process keeps a client and a queue for each one that it uses."""
 KEYS_MAX: Final = 1000
-"""Per configuration, whose deletion removes them all in one transaction."""
+"""Maximum keys per configuration. Deleting a configuration removes all its keys in one transaction."""
 GRANTS_MAX: Final = 256
-"""Per key. They are stored in its record."""
+"""Maximum grants per key. The grants are stored in the key's record."""
 
 _STORAGE_FORMAT_MIN: Final = 4
 _SERVER_FIELDS: Final = ("address", "endpoint", "tls_skip_verify", "tls_ca_cert_bytes", "tls_server_name")
@@ -62,13 +62,13 @@ def _require_key(source: StorageView | Transaction, request: Request) -> KeyMapp
 
 
 def _merge_values(before: Mapping[str, Any], request: Request, *own_fields: str) -> dict[str, Any]:
-    """Return the provider's values after a write, which replaces them, or a patch, in which null removes one."""
+    """Return the provider's new values. A write replaces all values; a patch merges them, and null removes a value."""
     values = {**before, **request.data} if request.operation is Operation.PATCH else request.data
     return {name: value for name, value in values.items() if value is not None and name not in own_fields}
 
 
 @contextmanager
-def _reject_if_unverified() -> Iterator[None]:
+def _translate_verification_errors() -> Iterator[None]:
     try:
         yield
     except (SystemRejected, Unavailable, UpstreamFailed) as error:
@@ -132,7 +132,7 @@ async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, verif
 
     try:
         if verifies_login:
-            with _reject_if_unverified():
+            with _translate_verification_errors():
                 await check_login(client)
     finally:
         await client.close()
@@ -169,7 +169,7 @@ async def write_key(engine: "SystemEngine", request: Request) -> None:
 
     parse_settings(provider.key_fields, values)
     if request.get("verify"):
-        with _reject_if_unverified():
+        with _translate_verification_errors():
             backend = await engine.components.external_keys.open_backend(config_name, engine.system)
             await backend.fetch_public_key(values)
     with view.transaction() as tx:

@@ -15,7 +15,7 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_node.tokens.engine import TIDY_RUNNING, TIDY_STARTED
 from strongroom_node.tokens.responses import format_timestamp
-from strongroom_node.tokens.ttl import compute_remaining
+from strongroom_node.tokens.ttl import compute_remaining_ttl
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -42,7 +42,7 @@ async def lookup_lease(engine: "SystemEngine", request: Request) -> Response:
         "expire_time": format_timestamp(lease.expire_time),
         "last_renewal": format_timestamp(lease.last_renewal),
         "renewable": lease.renewable,
-        "ttl": compute_remaining(lease.expire_time, engine.components.leases.now()),
+        "ttl": compute_remaining_ttl(lease.expire_time, engine.components.leases.now()),
     }
     return Response(data=data)
 

@@ -17,7 +17,7 @@ _TEXT_CHARACTERS_MAX: Final = 8192
 
 
 class _MFAPayload(Map):
-    """A map from an unauthenticated client. Its string form is limited, as entries are counted only after decoding."""
+    """A map from an unauthenticated client. As a string it has a length limit, which applies before decoding."""
 
     __slots__ = ()
 

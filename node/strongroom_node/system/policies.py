@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 _NAMES_CHECKED_MAX: Final = 100
-"""Bounds the lookups and warnings for a generated policy."""
+"""Limit on the group lookups, and on the warnings of each kind, for the unknown names in one policy."""
 
 _ENTROPY_SOURCE_NOTE = "passwords are always generated from the kernel's CSPRNG."
 

@@ -17,7 +17,7 @@ T = TypeVar("T")
 async def run_in_thread_if_large(
     engine: "SystemEngine", policies: Iterable[Policy | StoredPolicy], work: Callable[..., T], *arguments: Any
 ) -> T:
-    """Run work on policies inline, or on a thread if they are large."""
+    """Call `work(*arguments)`: on a thread if `policies` are large, otherwise on the event loop."""
     if sum(len(policy.text) for policy in policies) > INLINE_CHARACTERS_MAX:
         return await engine.system.run_blocking(work, *arguments)
     return work(*arguments)

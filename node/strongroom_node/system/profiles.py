@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 PROFILE_SECONDS_DEFAULT: Final = 30
 PROFILE_SECONDS_MAX: Final = 60
-"""Below the request timeout of 90 seconds."""
+"""Maximum duration of a CPU profile. It is below the request timeout of 90 seconds."""
 
 _cpu_profile_lock = asyncio.Lock()
 """Held during CPU profiling, because concurrent profilers would measure each other."""

@@ -53,7 +53,7 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     interval = request.get("interval") or 1.0
     path = normalize_quota_path(engine.components, request.get("path", ""))
     role = request.get("role", "")
-    if role and not has_roles(engine.components, path):
+    if role and not supports_role_quotas(engine.components, path):
         raise BadRequest("'role' requires the path of an auth method that has roles: approle, jwt, oidc or kubernetes")
     rule = RateLimit(
         name=request.get("name"),
@@ -72,7 +72,7 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     await engine.components.quotas.put(rule)
 
 
-def has_roles(root: Components, path: str) -> bool:
+def supports_role_quotas(root: Components, path: str) -> bool:
     """Return whether a quota on this path can be limited to a login role."""
     namespace_id, relative = root.descendants.locate(path)
     with root.descendants.keep_open(namespace_id) as components:
@@ -81,7 +81,7 @@ def has_roles(root: Components, path: str) -> bool:
 
 
 def normalize_quota_path(root: Components, path: str) -> str:
-    """Return a quota's canonical path; a mount's or namespace's gets a trailing slash. Raises BadRequest."""
+    """Return a quota's canonical path, with a trailing slash if it names a mount or namespace. Raises BadRequest."""
     if not path:
         return ""
     normalized = path if path.endswith(("/", "*")) else path + "/"

@@ -9,7 +9,7 @@ from typing import Final
 SLICE_SECONDS: Final = 0.002
 
 SAVED_ENTRIES_MAX: Final = 250_000
-"""Maximum entries of the single index that a process caches: about 50 MB, or 150 MB with the longest names."""
+"""Maximum entries of the one lookup table that a process caches: about 50 MB, or 150 MB with the longest names."""
 
 
 class ScanScheduler:
@@ -18,16 +18,16 @@ class ScanScheduler:
     def __init__(self) -> None:
         """Start with no scan in progress."""
         self._lock = asyncio.Lock()
-        self._indexes_by_cursor: dict[str, dict[str, str]] = {}
+        self._tables_by_cursor: dict[str, dict[str, str]] = {}
 
-    def save_index(self, cursor: str, index: dict[str, str]) -> None:
-        """Cache a scan's index for the request that continues at `cursor`. This evicts the index of any other scan."""
-        is_small = len(index) <= SAVED_ENTRIES_MAX
-        self._indexes_by_cursor = {cursor: index} if is_small else {}
+    def cache_lookup_table(self, cursor: str, table: dict[str, str]) -> None:
+        """Cache a scan's lookup table for the request that continues at `cursor`. This evicts any other table."""
+        is_small = len(table) <= SAVED_ENTRIES_MAX
+        self._tables_by_cursor = {cursor: table} if is_small else {}
 
-    def take_index(self, cursor: str) -> dict[str, str] | None:
-        """Remove and return the cached index of a cursor. If there is none, the caller must scan again."""
-        return self._indexes_by_cursor.pop(cursor, None)
+    def pop_lookup_table(self, cursor: str) -> dict[str, str] | None:
+        """Remove and return the cached lookup table of a cursor. If there is none, the caller must scan again."""
+        return self._tables_by_cursor.pop(cursor, None)
 
     @asynccontextmanager
     async def run_slice(self, idle_factor: float = 0.0) -> AsyncIterator[None]:
@@ -49,6 +49,6 @@ class ScanScheduler:
                     return
 
     async def yield_to_others(self) -> None:
-        """Yield to other requests and scans, between slices that may have to await something themselves."""
+        """Yield to other requests and scans. Use this instead of `run_slice` if the work of a slice has to await."""
         async with self._lock:
             await asyncio.sleep(0)

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 SETTINGS_MAX: Final = 1000
-"""Maximum settings per response, which then has a few hundred KiB."""
+"""Maximum number of settings per response. A full response has a few hundred KiB."""
 
 _SETTING_COST: Final = 3
-"""The cost of reading a setting through its handler, relative to that of a record."""
+"""The work that `Pacer` counts for reading a setting through its handler, where reading one record counts as 1."""
 
 
 class SettingPosition(NamedTuple):
@@ -69,7 +69,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
 async def iter_auth_settings(
     engine: "SystemEngine", request: Request, fields: Collection[str]
 ) -> AsyncIterator[tuple[Mount, str, str, dict[str, Any]]]:
-    """Yield the mount, path, name and these fields of each role, user or other setting of an auth method.
+    """Yield the mount, path, name and selected fields of each role, user or other setting of an auth method.
 
     This does not check whether the caller may read them. A corrupt record is skipped.
     """

@@ -24,9 +24,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceLease:
-    """The lease of a secret. `internal` is its tracked `internal_data`, whose `secret_type` is already read.
+    """The lease of a secret. `internal` is its `internal_data`, which the item checks for unread fields.
 
-    `data` is the response that the client received. It holds the secret itself, so copy only names from it.
+    The field `secret_type` already counts as read. `data` is the response that the client received. It holds the
+    secret itself, so copy only names from it.
     """
 
     id: str
@@ -50,7 +51,7 @@ class ConvertedLease:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceLogin:
-    """The login that issued a token. `internal` is its tracked `internal_data`, and `path` includes the mount."""
+    """The login that issued a token. `internal` is as in `SourceLease`, and `path` includes the mount."""
 
     path: str
     internal: JSONFields = field(repr=False)
@@ -91,7 +92,7 @@ class Conversion:
     """The carried namespaces by ID, each before its children."""
 
     def create_index(self) -> JoinIndex:
-        """Create a map on disk. Each has its own file, so share one among namespaces and mounts."""
+        """Create an on-disk key-value map. Each map has its own file, so share one map among namespaces and mounts."""
         return JoinIndex(self.scratch.create_store())
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -126,7 +127,7 @@ class SourceNamespace(Section):
 
 
 class SourceMount(Section):
-    """A mount. Keys are relative to its storage, and `view` is that of our engine. `entry` is our table entry."""
+    """A mount. Keys are relative to its source storage. `view` and the table `entry` belong to the target."""
 
     def __init__(self, namespace: SourceNamespace, entry: Mount, backend_aware_uuid: str) -> None:
         view = namespace.view.within(get_storage_prefix(entry))

@@ -37,7 +37,7 @@ def is_item_error(error: BaseException) -> bool:
 
 
 def describe_item_error(error: BaseException) -> str:
-    """Return the reason for an omission. Decoders and validators quote values, so only their location is reported."""
+    """Return the reason for an omission. Decoders and validators quote values, so report only where they failed."""
     if isinstance(error, Omitted | InputRefused):
         return str(error)
     frames = extract_tb(error.__traceback__)

@@ -42,7 +42,7 @@ class JSONFields:
         return self._values.get(name) is not None
 
     def list_names(self) -> list[str]:
-        """Return the names of an object that is a map. This does not count as reading its values."""
+        """Return the object's field names. This does not count as reading their values."""
         return list(self._values)
 
     def read_all(self) -> dict[str, Any]:

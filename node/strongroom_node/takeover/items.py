@@ -81,15 +81,15 @@ class Section:
 class Item:
     """One atomic conversion, with a transaction `tx` on its section's view.
 
-    If the block raises, or leaves a field unread that is set, nothing is written: the item and the records that it has
-    claimed are omitted, or obsolete after `Obsolete`. Execution then continues after the block.
+    If the block raises, or leaves a non-zero field unread, nothing is written. The item and its claimed records become
+    obsolete if the exception is `Obsolete`, and omitted otherwise. Execution then continues after the block.
     """
 
     tx: Transaction
 
     def __init__(self, section: Section, path: str, kind: str, *, is_essential: bool) -> None:
         self.path = path
-        """May be replaced inside the block, if only the record's content has the name."""
+        """The item's path in the report. The block may replace it once it has read the name from the record."""
         self.outcome = Outcome.PENDING
         self.omission = ""
         """Why the item is omitted, once the block has ended."""
@@ -129,7 +129,7 @@ class Item:
         return self.track(ProtobufFields(self.read(record)))
 
     def track(self, fields: Fields) -> Fields:
-        """Require that all fields are read, for an object that is compressed or only a part of a record."""
+        """Omit the item if a non-zero field stays unread. `read_json` and `read_protobuf` already call this."""
         self._tracked_fields.append(fields)
         return fields
 
@@ -163,11 +163,11 @@ class Item:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> bool:
         """Store or drop the writes, set the records' outcome, and suppress an error that concerns only this item."""
         error = error or self._find_unread_fields()
-        self.tx.__exit__(None if error is None else type(error), error, trace)
+        self.tx.__exit__(None if error is None else type(error), error, traceback)
         if error is None:
             self._set_outcome(Outcome.CARRIED)
             self._complete()

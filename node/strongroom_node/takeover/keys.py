@@ -38,7 +38,7 @@ class SourceSeal:
 
 @dataclass(frozen=True, slots=True)
 class SourceKeys:
-    """The source's seal, and the key that the holders' shares combine to: the unseal key or the recovery key."""
+    """The source's seal and share plan. `combined_key` is the unseal or recovery key that the shares reconstruct."""
 
     seal: SourceSeal
     plan: SharePlan
@@ -46,7 +46,7 @@ class SourceKeys:
 
 
 def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: ShareReader) -> SourceKeys:
-    """Set `store.keyring`. Without `seal`, the source must use Shamir's. Raises TakeoverFailed."""
+    """Decrypt the keyring into `store.keyring`. A `seal` of None means the Shamir seal. Raises TakeoverFailed."""
     config = _read_unencrypted(store, SEAL_CONFIG_PATH)
     keyring = store.get(KEYRING_KEY)
     if config is None or keyring is None:

@@ -12,7 +12,7 @@ from strongroom_node.takeover.report import Report
 from strongroom_node.takeover.scratch import ScratchDirectory
 
 SOURCE_KEY_BYTES_MAX: Final = 32_768
-"""The limit of bbolt, below Vault's Raft storage."""
+"""The maximum key size of bbolt, on which Vault's Raft storage is built."""
 
 _KEY_HEAD_BYTES: Final = 479
 """A longer key is stored as its first bytes and its SHA-256, which together fill LMDB's limit of 511."""
@@ -131,7 +131,7 @@ class SourceStore:
                 self.on_progress(self._processed_count)
 
     def count_outcomes(self) -> dict[str, int]:
-        """Return the `records` of the report."""
+        """Count the records by outcome, for the report's `records`."""
         counts = {outcome.name.lower(): self.outcomes.count(outcome) for outcome in Outcome if outcome}
         return {"total": len(self.outcomes), **counts}
 

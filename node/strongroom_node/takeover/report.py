@@ -20,7 +20,7 @@ class SourceInfo:
 
 @dataclass(slots=True)
 class Report:
-    """The findings of a conversion. Paths are the API's, and start with the path of their namespace."""
+    """The findings of a conversion. Paths are API paths, prefixed with their namespace's path."""
 
     items: Counter[str] = field(default_factory=Counter)
     omitted: dict[str, str] = field(default_factory=dict)

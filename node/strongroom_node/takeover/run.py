@@ -45,11 +45,11 @@ from strongroom_storage.seal.shares import SharePlan
 
 _PROGRESS_INTERVAL_RECORDS: Final = 2048
 _LOG_INDEX_MIN: Final = 1000
-"""The state must be ahead of an empty database, whose log grows by an entry with each attempt."""
+"""Minimum log index of the converted state. It must exceed an empty database's, which grows with each attempt."""
 
 
 class ProgressCallback(Protocol):
-    """Receives a phase and its number of records so far, of a `total` that is 0 if it is unknown."""
+    """Receives a phase, the number of records that it has processed, and their `total`, which is 0 if unknown."""
 
     def __call__(self, phase: str, count: int, total: int, /) -> None:
         """Show the progress. This may run on another thread, and an exception aborts the run."""
@@ -57,7 +57,7 @@ class ProgressCallback(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TakeoverOptions:
-    """The command's input. Without `writes`, the result is discarded. `consents` are the paths that may be omitted."""
+    """The command's input. If `writes` is false, this is a dry run. `consents` are the paths that may be omitted."""
 
     config_paths: Sequence[str]
     environ: Mapping[str, str]

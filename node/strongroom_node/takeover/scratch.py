@@ -18,15 +18,15 @@ SPARE_BYTES: Final = 64 << 20
 
 _BATCH_RECORDS: Final = 2048
 _BATCH_BYTES: Final = 4 << 20
-"""One LMDB transaction. With a page for each record, it holds at most 12 MiB of dirty pages."""
+"""Limits of one LMDB transaction. With a page for each record, it holds at most 12 MiB of dirty pages."""
 
 _ACCESSES_PER_RELEASE: Final = 256
-"""Each access maps up to 64 KiB for each level of the tree, so about 16 to 32 MiB are added between two releases."""
+"""Accesses between two releases of mapped pages. Each maps up to 64 KiB per tree level: 16 to 32 MiB in all."""
 
 _SCAN_BATCH_RECORDS: Final = 16
 _LARGE_READ_BYTES: Final = 64 << 10
 _RELEASE_STEPS_MAX: Final = 64
-"""`LMDBBackend.trim` releases this fraction of a map at a time."""
+"""Calls of `LMDBBackend.trim` that cover a whole map, since each call releases 1/64 of it."""
 
 
 class ScratchDirectory:
@@ -148,7 +148,7 @@ class BufferedStore:
 
 
 class JoinIndex:
-    """A map on disk, for a join that the source has no key for. Keys are hashed and values encrypted."""
+    """A key-value map on disk, for lookups that the source has no index for. Keys are hashed and values encrypted."""
 
     def __init__(self, store: BufferedStore) -> None:
         self._store = store

@@ -10,7 +10,7 @@ from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.fields import ProtobufFields
 
 BLOB_BYTES_MAX: Final = 64 << 10
-"""A blob holds one key or two checksums, and has less than 1 KiB."""
+"""Maximum size of a blob. A real one holds one key or two checksums, and has less than 1 KiB."""
 
 
 @dataclass(frozen=True, slots=True)

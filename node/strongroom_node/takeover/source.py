@@ -61,7 +61,7 @@ def _copy_records(
     read_share: ShareReader,
     on_progress: Callable[[int], None],
 ) -> SourceKeys:
-    """Copy all records, and check the keys as soon as those below `core/` are complete."""
+    """Copy all records, and unseal the source as soon as the records below `core/` are copied."""
     keys = None
     was_in_core = False
     with closing(records):

@@ -1,6 +1,6 @@
 """The old server's auto-unseal seal: our client of the same service, with the blob format of Vault and OpenBao.
 
-Their blobs differ from ours in the envelope, and have no encryption context or additional data.
+Their blobs have a different envelope format than ours, and no encryption context or associated data.
 """
 
 import re
@@ -20,7 +20,7 @@ from strongroom_storage.seal.wrapped import WrappedKey
 
 _MECHANISM_DIRECT: Final = 0
 _MECHANISM_ENVELOPE: Final = 1
-"""The mechanisms of AWS and GCP: the KMS has encrypted the value itself, or a data key."""
+"""The `mechanism` of an AWS or GCP blob: the KMS has encrypted the value itself (direct) or a data key (envelope)."""
 
 _BASE64URL: Final = re.compile(rb"[A-Za-z0-9_-]+")
 

@@ -21,7 +21,7 @@ from strongroom_storage.record_cache import RecordCache
 from strongroom_storage.write_future import WriteFuture
 
 _CACHE_BYTES_MAX: Final = 8 << 20
-"""Enough for the mounts, roles and settings. A server's cache would fill with tokens that are read only once."""
+"""Size of the record cache: enough for mounts, roles and settings. A larger one would fill with tokens read once."""
 
 
 class _ImmediateLog:
@@ -38,9 +38,11 @@ class _ImmediateLog:
 
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         self.index += 1
-        stamp = INDEX.pack(self.index)
-        changes: list[Change] = [(key, None if body is None else stamp + body) for key, body in operations]
-        changes += [(GENERATION_PREFIX + name, stamp) for name in list_generation_classes(key for key, _ in operations)]
+        packed_index = INDEX.pack(self.index)
+        changes: list[Change] = [(key, None if body is None else packed_index + body) for key, body in operations]
+        changes += [
+            (GENERATION_PREFIX + name, packed_index) for name in list_generation_classes(key for key, _ in operations)
+        ]
         self._store.apply(changes)
         applied = WriteFuture()
         applied.resolve(self.index)

@@ -19,7 +19,7 @@ _INVALID_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9_:]")
 
 @dataclass(frozen=True, slots=True)
 class MetricPoint:
-    """One series of a metric. Gauges and counters have a `value`, summaries a count, a sum and quantiles."""
+    """One series of a metric. For a summary, `value` is the sum; only summaries have `count` and `quantiles`."""
 
     labels: Labels = ()
     value: float = 0.0

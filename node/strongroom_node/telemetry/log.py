@@ -34,7 +34,7 @@ _NODE_LOGGERS: Final = ("audit", "core.", "replication", "seal", "server", "stor
 
 @dataclass(frozen=True, slots=True)
 class LogSettings:
-    """The log settings. An empty `file` means none. Sizes are in bytes and durations in seconds; 0 is unlimited."""
+    """The log settings. An empty `file` disables the log file, and a `rotate_*` limit of 0 is unlimited."""
 
     level: str = "info"
     format: str = "standard"
@@ -146,7 +146,7 @@ class ServerLog:
     # --- levels
 
     def get_threshold(self, name: str) -> int:
-        """Return a logger's numeric threshold: the lowest level that is written or sent to a listener."""
+        """Return a logger's numeric threshold: the lowest level that is written or sent to a subscriber."""
         level_number = self._thresholds.get(name)
         if level_number is not None:
             return level_number
@@ -195,7 +195,7 @@ class ServerLog:
     # --- writing
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
-        """Send a message to every output and listener whose threshold it meets. Never raises."""
+        """Send a message to every output and subscriber whose threshold it meets. Never raises."""
         entry = LogMessage(self._now(), level, name, event, fields)
         level_number = LEVELS[level]
         for subscriber, threshold in tuple(self._subscribers.items()):
@@ -212,19 +212,19 @@ class ServerLog:
         if self._file is not None:
             self._file.write(line)
 
-    def subscribe(self, listener: Callable[[LogMessage], None], level: str) -> Callable[[], None]:
-        """Call `listener` with every message at or above `level`, and return a function that unsubscribes it.
+    def subscribe(self, subscriber: Callable[[LogMessage], None], level: str) -> Callable[[], None]:
+        """Call `subscriber` with every message at or above `level`, and return a function that unsubscribes it.
 
-        The listener also receives messages below the configured log level. It may be called from any thread.
+        The subscriber also receives messages below the configured log level. It may be called from any thread.
         """
-        self._subscribers[listener] = LEVELS[level]
+        self._subscribers[subscriber] = LEVELS[level]
         self._update_thresholds()
 
-        def close() -> None:
-            self._subscribers.pop(listener, None)
+        def unsubscribe() -> None:
+            self._subscribers.pop(subscriber, None)
             self._update_thresholds()
 
-        return close
+        return unsubscribe
 
     @property
     def lines_lost(self) -> int:
@@ -281,7 +281,7 @@ class ServerLog:
 
 
 def _format_exc_info(_logger: Any, _method: str, fields: structlog.typing.EventDict) -> structlog.typing.EventDict:
-    """Replace `exc_info` with a trace of exception types and locations."""
+    """Replace `exc_info` with a traceback that has only exception types and locations."""
     info = fields.pop("exc_info", None)
     if info:
         error = info if isinstance(info, BaseException) else info[1] if isinstance(info, tuple) else sys.exc_info()[1]

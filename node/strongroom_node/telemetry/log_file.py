@@ -36,9 +36,9 @@ class LogFile:
         self._seconds_max = seconds_max
         self._files_max = files_max
         self._now = now
-        self._file = -1
+        self._descriptor = -1
         self._size = 0
-        self._started_at = 0.0
+        self._opened_at = 0.0
         self.lines_lost = 0
         """Lines that could not be written, for example because the disk was full or the directory was deleted."""
         self._open()
@@ -49,9 +49,9 @@ class LogFile:
         try:
             if self._needs_rotation(len(data)):
                 self._rotate_file()
-            if self._file < 0:
+            if self._descriptor < 0:
                 self._open()
-            self._size += os.write(self._file, data)
+            self._size += os.write(self._descriptor, data)
         except OSError:
             self.lines_lost += 1
 
@@ -65,20 +65,20 @@ class LogFile:
 
     def close(self) -> None:
         """Close the file. Idempotent."""
-        if self._file >= 0:
-            os.close(self._file)
-            self._file = -1
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1
 
     def _open(self) -> None:
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
-        self._file = os.open(self.path, flags, FILE_MODE)
-        self._size = os.fstat(self._file).st_size
-        self._started_at = self._now()
+        self._descriptor = os.open(self.path, flags, FILE_MODE)
+        self._size = os.fstat(self._descriptor).st_size
+        self._opened_at = self._now()
 
     def _needs_rotation(self, added_bytes: int) -> bool:
         if 0 < self._bytes_max < self._size + added_bytes and self._size:
             return True
-        return self._seconds_max > 0 and self._size > 0 and self._now() - self._started_at >= self._seconds_max
+        return self._seconds_max > 0 and self._size > 0 and self._now() - self._opened_at >= self._seconds_max
 
     def _rotate_file(self) -> None:
         self.close()

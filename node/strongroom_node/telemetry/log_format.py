@@ -21,7 +21,7 @@ _UNQUOTED_VALUE: Final = re.compile(r"[A-Za-z0-9_./:+@%,*~\[\]{}<>()^$!?&;-]+\Z"
 _TOKEN: Final = re.compile(r"\b(hv[sbr]|[sbr])\.[A-Za-z0-9_-]{20,}")
 """Vault tokens in the current and legacy formats. They must never be logged; redaction is the last line of defense."""
 
-LABELS: Final[Mapping[str, str]] = {
+LEVEL_LABELS: Final[Mapping[str, str]] = {
     "trace": "[TRACE]",
     "debug": "[DEBUG]",
     "info": "[INFO] ",
@@ -47,7 +47,7 @@ def format_standard_line(entry: LogMessage) -> str:
     name = f" {_format_value(entry.name)}:" if entry.name else ""
     event = _escape_unprintable(_sanitize_value(entry.event))
     fields = " ".join(f"{_format_value(key)}={_format_value(value)}" for key, value in entry.fields.items())
-    return f"{timestamp} {LABELS[entry.level]}{name} {event}{': ' if fields else ''}{fields}\n"
+    return f"{timestamp} {LEVEL_LABELS[entry.level]}{name} {event}{': ' if fields else ''}{fields}\n"
 
 
 def format_json_line(entry: LogMessage) -> str:

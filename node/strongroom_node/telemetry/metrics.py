@@ -26,13 +26,13 @@ from strongroom_node.telemetry.exposition import (
 from strongroom_node.telemetry.processes import render_process_metrics
 from strongroom_node.telemetry.series import BoundedSeries, Counter, Labels, Summary, WatchedCounter, WatchedSummary
 
-PROMETHEUS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+PROMETHEUS_CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _DECLARATIONS_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
-TENANT_MOUNTS: Final = "sys/namespaces/"
+TENANT_MOUNT_LABEL: Final = "sys/namespaces/"
 """The mount label of all mounts outside the root namespace. Tenants could otherwise create any number of series."""
 
 _MILLISECONDS_PER_SECOND: Final = 1000.0
-_OPEN_METRICS: Final = "application/openmetrics-text"
+_OPEN_METRICS_CONTENT_TYPE: Final = "application/openmetrics-text"
 
 
 _TTL_BUCKETS: Final = (
@@ -121,7 +121,7 @@ class Metrics:
             return
         declaration = request.declaration
         is_login = mount.is_auth and declaration is not None and declaration.unauthenticated
-        path = TENANT_MOUNTS if request.namespace else mount.path
+        path = TENANT_MOUNT_LABEL if request.namespace else mount.path
         self.record_request(duration_seconds, path, request.operation, is_login)
         auth = response.auth if response is not None else None
         if auth is not None and auth.client_token and mount.is_auth and not request.relative.startswith("renew"):
@@ -151,7 +151,7 @@ class Metrics:
             auth_method=method,
             creation_ttl=choose_ttl_bucket(ttl_seconds),
             mount_point=mount_path,
-            namespace="other" if mount_path == TENANT_MOUNTS else "root",
+            namespace="other" if mount_path == TENANT_MOUNT_LABEL else "root",
             token_type=token_type,
         ).add()
 
@@ -162,7 +162,7 @@ class Metrics:
         self.summary(f"seal.{operation}.time").observe(duration_seconds * _MILLISECONDS_PER_SECOND)
 
     def record_snapshot_saved(self, name: str, duration_seconds: float, size: int) -> None:
-        """Count a snapshot that the schedule `name` has saved."""
+        """Record the duration and size of a snapshot that the schedule `name` has saved."""
         self.summary("autosnapshots.save.duration", snapshot_config_name=name).observe(
             duration_seconds * _MILLISECONDS_PER_SECOND
         )
@@ -177,7 +177,7 @@ class Metrics:
         self.counter("autosnapshots.verifications", result=result, snapshot_config_name=name).add()
 
     def record_snapshots_rotated(self, name: str, duration_seconds: float) -> None:
-        """Count a deletion of old snapshots by the schedule `name`."""
+        """Record how long the schedule `name` took to delete old snapshots."""
         self.summary("autosnapshots.rotate.duration", snapshot_config_name=name).observe(
             duration_seconds * _MILLISECONDS_PER_SECOND
         )
@@ -213,7 +213,7 @@ class Metrics:
     def collect_families(self) -> list[MetricFamily]:
         """Return all metrics that pass the prefix filters, under their full names."""
         allowed_families = []
-        for family in self._collect_families():
+        for family in self._iter_unfiltered_families():
             name = f"{self.settings.prefix}.{family.name}" if self.settings.prefix else family.name
             if not self._is_allowed(name):
                 continue
@@ -228,19 +228,19 @@ class Metrics:
 
         `accept` is the Accept header. A scraper that accepts OpenMetrics gets the text without naming a format.
         """
-        if not requested_format and accept.startswith(_OPEN_METRICS):
+        if not requested_format and accept.startswith(_OPEN_METRICS_CONTENT_TYPE):
             requested_format = "prometheus"
         if requested_format == "prometheus":
             if not self.settings.prometheus_retention_seconds:
                 return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
             text = render_prometheus(self.collect_families()) + render_process_metrics(self._pids())
-            return EncodedResponse(200, text.encode(), PROMETHEUS_TYPE)
+            return EncodedResponse(200, text.encode(), PROMETHEUS_CONTENT_TYPE)
         if requested_format:
             quoted_format = json.dumps(requested_format[:64])
             return EncodedResponse(400, f"metric response format {quoted_format} unknown".encode(), "text/plain")
         return EncodedResponse(200, render_json_summary(self.collect_families(), self._now()))
 
-    def _collect_families(self) -> Iterator[MetricFamily]:
+    def _iter_unfiltered_families(self) -> Iterator[MetricFamily]:
         yield self._build_summary_family("core.handle_request", self._requests)
         yield self._build_summary_family("core.handle_login_request", self._logins)
         routes: dict[str, list[Summary]] = {}
@@ -305,9 +305,9 @@ class Metrics:
         return allowed
 
 
-def choose_ttl_bucket(seconds: float) -> str:
+def choose_ttl_bucket(ttl_seconds: float) -> str:
     """Return the label of the smallest of Vault's TTL buckets that contains a TTL."""
-    return next((name for bound, name in _TTL_BUCKETS if seconds <= bound), "+Inf")
+    return next((name for bound, name in _TTL_BUCKETS if ttl_seconds <= bound), "+Inf")
 
 
 def get_hostname() -> str:

@@ -48,7 +48,7 @@ def format_text(profile: Profile) -> str:
 def encode_pprof(profile: Profile, time_nanoseconds: int) -> bytes:
     """Encode a gzip-compressed `Profile` message. `time_nanoseconds` is Unix time."""
     string_table: dict[str, int] = {"": 0}
-    functions: dict[tuple[str, str], int] = {}
+    function_ids: dict[tuple[str, str], int] = {}
     frame_ids: dict[StackFrame, int] = {}
 
     def intern_string(text: str) -> int:
@@ -62,10 +62,10 @@ def encode_pprof(profile: Profile, time_nanoseconds: int) -> bytes:
         location_ids = [frame_ids.setdefault(frame, len(frame_ids) + 1) for frame in stack]
         parts.append(_encode_bytes_field(2, _encode_packed_field(1, location_ids) + _encode_packed_field(2, values)))
     for frame, number in frame_ids.items():
-        function = functions.setdefault(frame[:2], len(functions) + 1)
+        function = function_ids.setdefault(frame[:2], len(function_ids) + 1)
         line = _encode_int_field(1, function) + _encode_int_field(2, frame.line)
         parts.append(_encode_bytes_field(4, _encode_int_field(1, number) + _encode_bytes_field(4, line)))
-    for (name, file), number in functions.items():
+    for (name, file), number in function_ids.items():
         function_fields = (
             _encode_int_field(2, intern_string(name))
             + _encode_int_field(3, intern_string(name))

@@ -19,7 +19,7 @@ class RuntimeMetrics:
         """Set up the metrics. `pids` returns the processes whose memory is included."""
         self._pids = pids
         self._pause_ns = 0
-        self._started_at = 0
+        self._collection_started_ns = 0
 
     def start(self) -> None:
         """Start timing garbage collections."""
@@ -42,9 +42,9 @@ class RuntimeMetrics:
 
     def _on_collection(self, phase: str, _info: dict[str, Any]) -> None:
         if phase == "start":
-            self._started_at = time.perf_counter_ns()
+            self._collection_started_ns = time.perf_counter_ns()
         else:
-            self._pause_ns += time.perf_counter_ns() - self._started_at
+            self._pause_ns += time.perf_counter_ns() - self._collection_started_ns
 
 
 def _list_tasks() -> set[asyncio.Task[Any]]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final, Generic, Protocol, TypeVar
 
 INTERVAL_SECONDS: Final = 10.0
-"""The length of an interval, as in Vault."""
+"""The length of the interval over which metrics are aggregated, as in Vault."""
 
 RING_SIZE: Final = 1024
 """Size of the ring buffer for quantiles, which use the latest observations of the last two intervals.
@@ -45,25 +45,25 @@ class IntervalStats:
 class _BaseCounter:
     """The base class of counters. `value` never decreases."""
 
-    __slots__ = ("_has_ticked", "_interval_start", "_last_interval")
+    __slots__ = ("_has_ticked", "_interval_start_value", "_last_increase")
 
     value: float
 
     def __init__(self) -> None:
-        self._interval_start = 0.0
-        self._last_interval = 0.0
+        self._interval_start_value = 0.0
+        self._last_increase = 0.0
         self._has_ticked = False
 
     def tick(self) -> None:
         """Close the current interval."""
-        self._last_interval = self.value - self._interval_start
-        self._interval_start = self.value
+        self._last_increase = self.value - self._interval_start_value
+        self._interval_start_value = self.value
         self._has_ticked = True
 
     @property
     def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
-        increase = self._last_interval if self._has_ticked else self.value
+        increase = self._last_increase if self._has_ticked else self.value
         unit = 1.0 if increase else 0.0
         return IntervalStats(round(increase), increase, unit, unit)
 

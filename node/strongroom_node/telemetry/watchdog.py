@@ -32,10 +32,10 @@ STUCK_SECONDS: Final = 5.0
 
 LINES_PER_WINDOW_MAX: Final = 10
 WINDOW_SECONDS: Final = 60.0
-"""Limits the log of an overloaded machine, which stalls several times a second."""
+"""The window of the rate limit on stall log lines. An overloaded machine stalls several times a second."""
 
 FIRST_SAMPLE_SECONDS: Final = 0.07
-"""Earlier than `STALL_SECONDS`, because the thread has to wait for the GIL."""
+"""Time from a heartbeat to the first stack sample. It is below `STALL_SECONDS` because the thread waits for the GIL."""
 
 _FRAMES_MAX: Final = 20
 
@@ -43,8 +43,8 @@ _log = structlog.get_logger("server.watchdog")
 
 
 @dataclass(slots=True)
-class LogLimit:
-    """Admits `LINES_PER_WINDOW_MAX` stalls per window, and then only one that is twice as long as any before it."""
+class StallLogLimit:
+    """A rate limit: logs `LINES_PER_WINDOW_MAX` stalls per window, then only those twice as long as the longest."""
 
     window_start: float = -WINDOW_SECONDS
     lines: int = 0
@@ -72,7 +72,7 @@ class StallWatchdog:
 
     def __init__(self, record_stall: Callable[[float], object]) -> None:
         self._record_stall = record_stall
-        self._log_limit = LogLimit()
+        self._log_limit = StallLogLimit()
         self._heartbeat = 0.0
         self._sample: tuple[float, dict[str, Any]] = (0.0, {})
         """The log fields of the latest sample, with the heartbeat that preceded it."""
@@ -127,7 +127,7 @@ class StallWatchdog:
 
 
 def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[str, Any]:
-    """Return log fields for what a loop's thread is doing. They hold no value, and no name from a request's path."""
+    """Return log fields for what a loop's thread is doing. They omit variable values and URL captures."""
     task = asyncio.current_task(loop)
     frames = list(_walk_stack(thread_id))
     relevant_frames = [frame for frame in frames if not frame.f_code.co_filename.startswith("<frozen importlib")][

@@ -80,7 +80,7 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
 def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> TokenEntry | None:
     """Decrypt a batch token, or return None if this cluster did not issue it. The caller must check for expiry.
 
-    `token_key` becomes the entry's key. Outside root, `home` is the ID of the namespace whose `key` this is.
+    `token_key` becomes the entry's key. `home` is the ID of the namespace that `key` belongs to, or "" for root.
     """
     if len(token) > TOKEN_CHARACTERS_MAX or not token.startswith(BATCH_PREFIX):
         return None
@@ -89,12 +89,12 @@ def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> Tok
         text, _, suffix = text.rpartition(".")
         if suffix != home:
             return None
-    frame = decode_frame(text)
-    if len(frame) < _HEADER_BYTES + _TAG_BYTES or frame[:1] != _VERSION:
+    blob = decode_canonical_base64url(text)
+    if len(blob) < _HEADER_BYTES + _TAG_BYTES or blob[:1] != _VERSION:
         return None
-    header = frame[:_HEADER_BYTES]
+    header = blob[:_HEADER_BYTES]
     try:
-        packed = _derive_cipher(key, header).decrypt(header[-_NONCE_BYTES:], frame[_HEADER_BYTES:], _CONTEXT + header)
+        packed = _derive_cipher(key, header).decrypt(header[-_NONCE_BYTES:], blob[_HEADER_BYTES:], _CONTEXT + header)
         claims = _DECODER.decode(packed)
     except (InvalidTag, msgspec.DecodeError):
         return None
@@ -102,16 +102,16 @@ def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> Tok
     return None if ROOT in claims.policies else _build_entry(claims, token_key, home)
 
 
-def decode_frame(text: str) -> bytes:
+def decode_canonical_base64url(text: str) -> bytes:
     """Decode a batch token's base64url, or return empty bytes if the encoding is invalid or not canonical.
 
-    A batch token has no accessor. The audit log and limits would treat each other encoding as a different token.
+    A batch token has no accessor. The audit log and limits would treat a second encoding as a different token.
     """
     try:
-        frame = decode_base64url(text)
+        blob = decode_base64url(text)
     except Base64Invalid:
         return b""
-    return frame if encode_base64url(frame) == text else b""
+    return blob if encode_base64url(blob) == text else b""
 
 
 def _derive_cipher(key: bytes, header: bytes) -> AESGCM:

@@ -118,7 +118,7 @@ def restrict_to_namespace(token_request: TokenRequest, parent: TokenEntry, home:
     return replace(parent, policies=(DEFAULT,), entity_id="")
 
 
-def require_alias(token_request: TokenRequest, role: TokenRole | None) -> str:
+def validate_entity_alias(token_request: TokenRequest, role: TokenRole | None) -> str:
     """Return the requested entity alias in lowercase, or "" if none. Raise BadRequest unless the role allows it."""
     if not token_request.entity_alias:
         return ""

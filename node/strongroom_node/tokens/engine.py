@@ -60,7 +60,7 @@ async def _create_token(
     token_request = creation.parse_token_request(request)
     if home := engine.store.namespace.token_home:
         parent = creation.restrict_to_namespace(token_request, parent, home, is_sudo=support.is_sudo(request))
-    alias = creation.require_alias(token_request, role)
+    alias = creation.validate_entity_alias(token_request, role)
     context = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
@@ -266,7 +266,10 @@ async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noq
 
 
 async def expire_vault_keys(engine: TokenEngine) -> float:
-    """Delete expired keys of a takeover. Only the root namespace has them, and its hooks run in every round."""
+    """Delete the old cluster's batch token keys after a takeover, once they have expired.
+
+    No next run is requested: only the root namespace has these keys, and its periodic hooks always run.
+    """
     await engine.store.expire_vault_keys()
     return math.inf
 

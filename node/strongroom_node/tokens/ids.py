@@ -9,14 +9,14 @@ SERVICE_PREFIX: Final = "hvs."
 BATCH_PREFIX: Final = "hvb."
 
 RANDOM_CHARACTERS: Final = 24
-"""24 letters and digits carry 142 bits, which cannot be guessed however many tokens exist."""
+"""Random letters and digits in a token or accessor: 142 bits, which cannot be guessed however many tokens exist."""
 
 SALT_BYTES: Final = 32
 TOKEN_CHARACTERS_MAX: Final = 8192
 """Longer strings are rejected as tokens. A batch token with a lot of metadata stays well below this limit."""
 
 SHORT_CHARACTERS_MAX: Final = 48
-"""A generated service token is shorter, even with a suffix. Every batch token and signed token is longer."""
+"""A length that separates generated service tokens, even with a suffix, from the longer batch and signed tokens."""
 
 _ACCESSOR_DOMAIN: Final = b"accessor\x00"
 

@@ -12,7 +12,7 @@ from strongroom_node.tokens.creation import TokenDraft
 from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, sanitize_policies
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 
-_FORCED_TYPES: Final = ("service", "batch")
+_EXPLICIT_TYPES: Final = ("service", "batch")
 
 
 class LoginContext(msgspec.Struct, frozen=True):
@@ -68,7 +68,7 @@ def draft_login_token(
 def _resolve_token_type(params: TokenParams, mount_token_type: str) -> str:
     """Return "service" or "batch". A use limit selects a service token unless the mount forces a type."""
     token_type = get_token_type(params.type, mount_token_type)
-    return "service" if params.num_uses and mount_token_type not in _FORCED_TYPES else token_type
+    return "service" if params.num_uses and mount_token_type not in _EXPLICIT_TYPES else token_type
 
 
 def _require_assignable(policies: tuple[str, ...]) -> None:
@@ -84,9 +84,9 @@ def get_token_type(requested_type: str, mount_token_type: str) -> str:
 
     The order of precedence is the mount's forced type, the requested type, then the mount's default.
     """
-    if mount_token_type in _FORCED_TYPES:
+    if mount_token_type in _EXPLICIT_TYPES:
         return mount_token_type
-    if requested_type in _FORCED_TYPES:
+    if requested_type in _EXPLICIT_TYPES:
         return requested_type
     default = requested_type if requested_type in {"default-service", "default-batch"} else mount_token_type
     return "batch" if default == "default-batch" else "service"

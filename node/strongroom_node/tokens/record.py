@@ -46,8 +46,8 @@ def is_alive(entry: TokenEntry, now: float) -> bool:
     return not entry.revoked and entry.num_uses >= 0 and (not entry.expire_time or now < entry.expire_time)
 
 
-def exists(entry: TokenEntry, now: float) -> bool:
-    """Return whether a token is neither expired nor being revoked. Unlike `is_alive`, accept one in its last use."""
+def is_alive_or_in_last_use(entry: TokenEntry, now: float) -> bool:
+    """Return whether a token is neither expired nor being revoked. Its remaining uses are ignored."""
     return not entry.revoked and (not entry.expire_time or now < entry.expire_time)
 
 

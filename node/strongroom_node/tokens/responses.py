@@ -7,7 +7,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.response import Auth
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import sanitize_policies
-from strongroom_node.tokens.ttl import compute_remaining
+from strongroom_node.tokens.ttl import compute_remaining_ttl
 
 
 def build_auth(entry: TokenEntry, token: str, identity_policies: tuple[str, ...]) -> Auth:
@@ -46,7 +46,7 @@ def describe_token(entry: TokenEntry, token: str, identity_policies: tuple[str, 
         "orphan": entry.is_orphan,
         "path": entry.path,
         "policies": list(entry.policies),
-        "ttl": compute_remaining(entry.expire_time, now),
+        "ttl": compute_remaining_ttl(entry.expire_time, now),
         "type": entry.type,
     }
     if entry.lease_id or entry.type == "batch":

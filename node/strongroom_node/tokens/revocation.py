@@ -24,7 +24,10 @@ from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 STEPS_MAX: Final = 64
-"""Approximate number of records that one transaction touches. It blocks other requests for about a millisecond."""
+"""Approximate number of records that one transaction touches. It blocks other requests for about a millisecond.
+
+The *cost* that the methods below return is in the same unit.
+"""
 
 
 FindTree = Callable[[str], "TokenTree | None"]

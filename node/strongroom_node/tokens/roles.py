@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies
 
 _PATH_SUFFIX_PATTERN: Final = re.compile(r"\w[\w.-]+\w")
-_SUFFIX_DESCRIPTION: Final = r"\w[\w-.]+\w"
+_SUFFIX_PATTERN_TEXT: Final = r"\w[\w-.]+\w"
 _TOKEN_TYPES: Final = ("service", "batch", "default-service", "default-batch")
 
 
@@ -44,7 +44,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def restricts_policies(self) -> bool:
-        """Return whether the role allows or disallows policies, which replaces the check against the parent's."""
+        """Return whether the role has policy lists, which replace the subset check against the parent's policies."""
         return bool(
             self.allowed_policies
             or self.allowed_policies_glob
@@ -94,15 +94,15 @@ FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def update_role(role: TokenRole, request: Request, system_max: float) -> tuple[TokenRole, list[str]]:
+def update_role(role: TokenRole, request: Request, mount_max_ttl: float) -> tuple[TokenRole, list[str]]:
     """Return the role updated with the request's fields, and warnings. Raise BadRequest if the result is invalid."""
     changes, warnings = _parse_changes(request)
     updated_role = replace(role, **changes)
     validate_role(updated_role)
-    if updated_role.token_explicit_max_ttl > system_max:
+    if updated_role.token_explicit_max_ttl > mount_max_ttl:
         warnings.append(
             f"Given explicit max TTL of {int(updated_role.token_explicit_max_ttl)} is greater than system/mount "
-            f"allowed value of {int(system_max)} seconds; until this is fixed attempting to create tokens against "
+            f"allowed value of {int(mount_max_ttl)} seconds; until this is fixed attempting to create tokens against "
             "this role will result in an error"
         )
     return updated_role, warnings
@@ -183,7 +183,7 @@ def _parse_field_value(name: str, value: Any) -> Any:
 
 def _validate_path_suffix(suffix: str) -> str:
     if suffix and not _PATH_SUFFIX_PATTERN.fullmatch(suffix):
-        raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_DESCRIPTION}")
+        raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_PATTERN_TEXT}")
     return suffix
 
 

@@ -25,8 +25,8 @@ from strongroom_node.tokens.record import (
     decode_entry,
     encode_accessor,
     encode_entry,
-    exists,
     is_alive,
+    is_alive_or_in_last_use,
 )
 from strongroom_node.tokens.revocation import FindTree, TokenTree
 from strongroom_node.tokens.ttl import GrantedTTL
@@ -185,7 +185,10 @@ class TokenStore:
         return entry
 
     def _lookup_signed(self, stored_token: str) -> TokenEntry | None:
-        """Accept only a token that Vault issued. Any token could otherwise be used under many audit hashes."""
+        """Look up the token inside a signed token, but only if the old cluster issued it in signed form.
+
+        Otherwise any token could be presented in many forms, each with another hash in the audit log.
+        """
         entry = self.lookup_key(self.compute_key(stored_token))
         return entry if entry is not None and entry.has_signed_form else None
 
@@ -229,7 +232,7 @@ class TokenStore:
     def _lookup_parent(self, key: str) -> TokenEntry | None:
         return self.lookup_key(key)
 
-    def _claim_owner(self, tx: Transaction, key: str) -> TokenEntry | None:
+    def _prepare_owning_token(self, tx: Transaction, key: str) -> TokenEntry | None:
         """Return the token that is about to own a child token or a lease, as a transaction at `token/` sees it."""
         return tx.get_checked("id/" + key, decode_entry)
 
@@ -294,7 +297,7 @@ class TokenStore:
 
     def link_owner(self, tx: Transaction, key: str) -> None:
         """Let a stored token of this namespace or an ancestor own child tokens or leases here, even if expired."""
-        if self._claim_owner(tx.at(self._view), key) is None:
+        if self._prepare_owning_token(tx.at(self._view), key) is None:
             raise PermissionDenied
 
     def _put_records(self, tx: Transaction, entry: TokenEntry) -> None:
@@ -347,7 +350,7 @@ class TokenStore:
         return token, entry
 
     def _require_parent(self, tx: Transaction, parent: str) -> None:
-        entry = self._claim_owner(tx, parent)
+        entry = self._prepare_owning_token(tx, parent)
         if entry is None or not is_alive(entry, self.now()):
             raise BadRequest("parent token lookup failed: no parent found")
 
@@ -386,8 +389,8 @@ class TokenStore:
 
     def require_existing(self, tx: Transaction, key: str) -> None:
         """Raise PermissionDenied unless the token is valid in the caller's transaction. Accept one in its last use."""
-        entry = self._claim_owner(tx.at(self._view), key)
-        if entry is None or not exists(entry, self.now()):
+        entry = self._prepare_owning_token(tx.at(self._view), key)
+        if entry is None or not is_alive_or_in_last_use(entry, self.now()):
             raise PermissionDenied
 
     def is_usable(self, tx: Transaction, key: str) -> bool:
@@ -412,7 +415,7 @@ class TokenStore:
         with self._view.transaction() as tx:
             packed = tx.get("id/" + entry.key)
             stored_entry = None if packed is None else decode_entry(packed)
-            if stored_entry is None or not exists(stored_entry, self.now()):
+            if stored_entry is None or not is_alive_or_in_last_use(stored_entry, self.now()):
                 raise BadRequest("lease expired")
             require_renewable(stored_entry)
             granted_ttl = compute_renewal_ttl(stored_entry)

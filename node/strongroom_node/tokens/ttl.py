@@ -80,7 +80,7 @@ def min_positive(*durations: float) -> float:
     return min((duration for duration in durations if duration > 0), default=0.0)
 
 
-def compute_remaining(expire_time: float, now: float) -> int:
+def compute_remaining_ttl(expire_time: float, now: float) -> int:
     """Return the remaining TTL in whole seconds, as responses report it. Return 0 if non-expiring or expired."""
     return max(0, int(expire_time - round(now))) if expire_time else 0
 

@@ -19,13 +19,16 @@ from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid, WireValue, decode_message
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.batch import decode_frame
+from strongroom_node.tokens.batch import decode_canonical_base64url
 from strongroom_node.tokens.ids import SERVICE_PREFIX
 from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, deduplicate_names
 
 _LEGACY_BATCH_PREFIX: Final = "b.AA"
 BATCH_PREFIXES: Final = ("hvb.AA", _LEGACY_BATCH_PREFIX)
-"""A frame starts with its key term, whose first 12 bits are zero. Our batch tokens start with the byte 1."""
+"""The prefixes of the old cluster's batch tokens.
+
+`AA` encodes the first 12 bits of the key term, which are zero. Our batch tokens start with the byte 1 instead.
+"""
 
 KEYS_PATH: Final = "vault-batch-keys"
 """The path of `VaultBatchKeys` below the root namespace's `token/`."""
@@ -37,7 +40,7 @@ _VERSION_OFFSET: Final = 4
 _NONCE_OFFSET: Final = 5
 _CIPHERTEXT_OFFSET: Final = 17
 _BATCH_TYPE: Final = 2
-_NANOSECONDS: Final = 1_000_000_000
+_NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 _KNOWN_FIELDS: Final = frozenset({3, 4, 5, 6, 7, 9, 10, 12, 14, 15, 16, 18, 19, 20, 21})
 _USERINFO_POLICY: Final = re.compile(
     r'\s*path "identity/oidc/provider/([^"/]+)/userinfo" \{\s*capabilities = \["read", "update"\]\s*\}\s*'
@@ -126,7 +129,7 @@ def decrypt_batch_token(keys_by_term: Mapping[int, bytes], token: str) -> VaultB
     if not token.startswith(BATCH_PREFIXES):
         return None
     try:
-        frame = decode_frame(token.split(".", 2)[1])
+        frame = decode_canonical_base64url(token.split(".", 2)[1])
         key = keys_by_term.get(int.from_bytes(frame[:_VERSION_OFFSET]))
         # Version 1 is the frame of stored records without associated data, which must not pass as tokens.
         if key is None or frame[_VERSION_OFFSET:_NONCE_OFFSET] != b"\x02":
@@ -138,11 +141,12 @@ def decrypt_batch_token(keys_by_term: Mapping[int, bytes], token: str) -> VaultB
 
 
 def _parse_claims(claims: _Message) -> VaultBatchToken | None:
-    if _get_number(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:  # could be a restriction
+    # An unknown field could be a restriction, which must not be ignored.
+    if _get_number(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:
         return None
     namespace_id = _get_text(claims, 16) or ROOT_ID
     creation_time = _get_number(claims, 9)
-    ttl = _get_number(claims, 10) / _NANOSECONDS
+    ttl = _get_number(claims, 10) / _NANOSECONDS_PER_SECOND
     if not creation_time:  # an entry without an expiry would never expire
         return None
     entry = TokenEntry(

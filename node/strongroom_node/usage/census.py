@@ -10,7 +10,7 @@ from strongroom_node.usage.rollup import HOUR, RETENTION_SECONDS
 from strongroom_storage.view import StorageView
 
 INTERVAL_SECONDS: Final = 6 * HOUR
-"""A census scans every lease, which takes minutes for a million of them at a tenth of a core."""
+"""Time between two censuses. Each scans every lease, which takes minutes for a million at a tenth of a core."""
 
 GROUPS_MAX: Final = 1000
 """A stored census has only this many of the largest groups. With the longest paths, they fit into one record."""

@@ -33,16 +33,19 @@ COUNTERS_MAX: Final = 20_000
 """Counters of one process between two flushes, in all namespaces: about 5 MB, or 20 MB with the longest paths."""
 
 PATH_CHARACTERS_MAX: Final = 700
-"""A storage key has at most 500 bytes, which leaves 200 for the mount path. A longer path cannot exist."""
+"""The longest path that is counted in full: 500 for the longest storage key, and 200 for the mount path."""
 
 CALLER_BYTES_MAX: Final = 4096
-"""Room for over a hundred policy names. It keeps a chunk of different callers within its size limit."""
+"""Maximum size of an encoded `Caller`, enough for over a hundred policy names. A larger one counts as anonymous.
+
+The limit keeps a chunk of different callers within its size limit.
+"""
 
 CACHED_TOKENS_MAX: Final = 4096
 """Maximum number of tokens whose caller is cached."""
 
 _Counts = dict[tuple[str, str, bool | None, PathKind], list[int]]
-"""Requests by path, operation, decision and kind of path. A number is in a list, so that one lookup updates it."""
+"""Request counts by path, operation, `is_allowed` and kind of path. Each is in a list, so one lookup can update it."""
 
 _EXACT: Final = PathKind.EXACT
 
@@ -66,7 +69,7 @@ class ProcessCounters:
         self.flush_cluster = flush_cluster
         """Stores the counters of all nodes; None in a worker."""
         self.by_token: dict[int, tuple[_Counts, str, TokenEntry]] = {}
-        """Keyed by the identity of the cached entry, which is retained so that its `id` is not reused."""
+        """A token's counts and namespace ID, by `id` of its entry. The entry is retained so its `id` is not reused."""
         self._now = now
         self._by_caller: dict[tuple[str, Caller], _Counts] = {}
         self._size = 0
@@ -99,7 +102,10 @@ class ProcessCounters:
                 listener()
 
     def drain(self) -> Iterator[tuple[str, Counter]]:
-        """Reset the counts at once, and return them with their namespace IDs. All get the times of the interval."""
+        """Reset the counts immediately, and return them with their namespace IDs.
+
+        Every counter gets the same two times: that of the first request since the last flush, and the current time.
+        """
         by_caller = self._by_caller
         first_time = self._first_request_time
         last_time = int(self._now())

@@ -15,7 +15,7 @@ from strongroom_storage.view import StorageView
 TRANSACTION_RECORDS_MAX: Final = 128
 """Records checked and written without yielding: about 3 ms."""
 
-_READS: Final = frozenset({"read", WATCH})
+_READ_OPERATIONS: Final = frozenset({"read", WATCH})
 
 
 class SecretID(NamedTuple):
@@ -65,7 +65,7 @@ class LastReads:
     def iter_reads(self, counters: list[Counter]) -> Iterator[tuple[SecretID, int]]:
         """Yield the secret and the time of each counter of permitted reads."""
         for key, total in counters:
-            if key.is_allowed and key.operation in _READS:
+            if key.is_allowed and key.operation in _READ_OPERATIONS:
                 if key.kind is PathKind.OVERFLOW:
                     yield OVERFLOW, total.last_time
                 elif key.kind is PathKind.EXACT and (secret := self._secrets.identify(key.path)) is not None:
@@ -83,7 +83,7 @@ class LastReads:
             await asyncio.sleep(0)  # a commit without writes does not yield
 
     async def prune(self) -> None:
-        """Delete the records of deleted secrets. Recent ones stay, in case the deletion is undone."""
+        """Delete the records of deleted secrets. Records of recent reads stay, in case the deletion is undone."""
         cutoff = self._now() - RETENTION_SECONDS
         async for keys in iter_key_pages(self._view, ""):
             with self._view.transaction() as tx:

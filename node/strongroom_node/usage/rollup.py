@@ -14,7 +14,7 @@ _NEXT_RESOLUTION: Final = {MINUTE: HOUR, HOUR: DAY}
 
 
 class RecordName(NamedTuple):
-    """A record of the counters that were stored in `resolution` seconds from `start`. `id` is never reused."""
+    """The name of a record of counters stored in the `resolution` seconds from `start`. `id` is never reused."""
 
     resolution: int
     start: int
@@ -27,7 +27,7 @@ class RecordName(NamedTuple):
 
     @property
     def end(self) -> int:
-        """Return the time after which none of the record's requests was made."""
+        """Return the end of the record's period, in Unix seconds. None of its requests is later."""
         return self.start + self.resolution
 
 

@@ -47,7 +47,7 @@ class CounterStore:
     async def reduce(
         self, since: float, create: Callable[[], T], add: Callable[[T, list[Counter]], None], *, resolution: int = 0
     ) -> T:
-        """Call `add` for each chunk of the counters whose last request was at or after `since`, and return the result.
+        """Fold the counters whose last request was at or after `since` into `create()`, with one `add` per chunk.
 
         `resolution` selects only the records of that resolution. If a merge deletes a listed record, this starts again
         with a new result from `create`. The listing cannot miss both the sources and the target of a merge, because

@@ -26,7 +26,7 @@ CHUNK_BYTES_MAX: Final = 8 << 20
 """Limit of a decompressed chunk: several times what its counters take with the longest paths."""
 
 OVERFLOW_COUNTERS_MAX: Final = 2000
-"""Overflow counters that a full table still keeps by caller."""
+"""How many overflow counters of a full table still name their caller. Further ones count as anonymous."""
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=False):

@@ -27,7 +27,7 @@ _NICENESS: Final = 5  # the node's requests come first
 
 
 def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: StoredRootKey) -> bytes:
-    with suppress(process_memory.MemoryLockFailed):  # it succeeds wherever it does for the node
+    with suppress(process_memory.MemoryLockFailed):  # locking fails only where it fails for the node too
         process_memory.lock_memory()
         hardening.unlock_file_mappings(scratch)
     channel.write(

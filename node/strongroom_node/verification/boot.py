@@ -116,7 +116,7 @@ async def _sample_collection(route: Route, collection: str) -> int:
 
 
 async def _send_request(route: Route, operation: Operation, relative: str) -> dict[str, Any] | None:
-    """Call a handler that has no side effects. Return its data, or None if there is nothing to read."""
+    """Call a path's handler, unless it has side effects. Return its data, or None if there is nothing to read."""
     route_match = route.match(relative, operation)
     if route_match is None:
         return None

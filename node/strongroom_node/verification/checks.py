@@ -72,7 +72,7 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
 
 
 def check_store(store: ScratchStore, verdict: Verdict, on_progress: Callable[[str, float], None], boot: bool) -> None:
-    """Run the checks of an unsealed store's content, and count in `verdict`. Raises VerificationFailed."""
+    """Check an unsealed store's content, and add the counts to `verdict`. Raises VerificationFailed."""
     _decrypt_records(store, verdict, on_progress)
     mounts = {namespace_id: load_mounts(store, namespace_id) for namespace_id in list_namespace_ids(store)}
     _check_secrets(store, mounts, verdict, on_progress)

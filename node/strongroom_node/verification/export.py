@@ -21,7 +21,7 @@ from strongroom_storage.errors import FrameInvalid
 def export_secrets(
     archive: BinaryIO, options: VerificationOptions, query: ExportQuery, send: Callable[[ExportedPart], object]
 ) -> Verdict:
-    """Authenticate an archive, and send the records that the query selects. The verdict covers only those."""
+    """Authenticate an archive, and send the records that the query selects. No other record is verified."""
     try:
         with open_scratch_store(options.scratch, options.spare_bytes) as store:
             contents = store.load(archive, lambda _read_bytes: None)
@@ -40,7 +40,7 @@ def export_secrets(
 
 
 def _find_namespace_id(store: ScratchStore, path: str) -> str:
-    """Return the ID that a namespace has in the snapshot, or "". It differs if the namespace was created again."""
+    """Return the ID that a namespace has in the snapshot, or "". A recreated namespace has another ID now."""
     try:
         return NamespaceStore(store.barrier).resolve(path.removesuffix("/"), "")[0].namespace.id
     except NotFound:

@@ -21,7 +21,7 @@ from strongroom_storage.log import Operation
 _BATCH_RECORDS: Final = 64
 _BATCH_BYTES: Final = 2 << 20
 _BYTES_PER_TRIM: Final = 256 << 10
-"""A trim releases a 64th of the map, so that all of it is released while 16 MiB are read."""
+"""Bytes scanned per call of `trim`. A call releases a 64th of the map, so all of it is released every 16 MiB."""
 
 
 class _ReadOnlyLog:

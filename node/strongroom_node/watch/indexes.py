@@ -15,7 +15,7 @@ LISTING_NAMES_MAX: Final = 1000
 CACHED_PATHS_MAX: Final = 4096
 
 _FINGERPRINT_BYTES: Final = 6
-"""Below 2**53, so that clients which parse JSON numbers as floats return the same number."""
+"""The size of a listing's fingerprint. It stays below 2**53, because some clients parse JSON numbers as floats."""
 
 _INDEX_BITS: Final = 40
 _SITES_MAX: Final = (1 << (53 - _INDEX_BITS)) - 1

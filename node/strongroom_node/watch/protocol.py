@@ -13,7 +13,7 @@ from strongroom_node.sdk.errors import BadRequest
 PATHS_MAX: Final = 256
 """Maximum paths and leases of one watch. Checking that many takes about a millisecond."""
 PATH_LENGTH_MAX: Final = 1024
-"""In characters: a mount's path and a storage key, which has at most 500 bytes."""
+"""Maximum characters of a watched path: enough for a mount's path and a storage key of at most 500 bytes."""
 
 Indexes = Mapping[str, int | None]
 Result = dict[str, Any]

@@ -32,10 +32,13 @@ PATH_CHARACTERS_MAX: Final = 64 << 20
 """Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
 
 TENANT_SHARE: Final = 0.25
-"""The share of both limits for a top-level namespace. It covers the descendants, which the tenant can create itself."""
+"""The fraction of `WATCHES_MAX` and `PATH_CHARACTERS_MAX` that one top-level namespace may use.
+
+Its descendants are included, because the tenant can create them itself.
+"""
 
 ALL_TENANTS_SHARE: Final = 0.75
-"""The share of both limits for all namespaces other than root, so that several tenants cannot lock out root."""
+"""The fraction of `WATCHES_MAX` and `PATH_CHARACTERS_MAX` for all tenants together, so they cannot lock out root."""
 
 _ALL_TENANTS: Final = "/"
 """The key under which all tenants are counted together. No namespace has this name."""
@@ -43,7 +46,7 @@ _ALL_TENANTS: Final = "/"
 KEEPALIVE_SECONDS: Final = 15.0
 """Interval between keep-alive spaces, which JSON allows before a value. Load balancers time out after about 30 s."""
 
-_TICK_SECONDS: Final = 1.0
+_STATE_POLL_INTERVAL_SECONDS: Final = 1.0
 """How often the node's cluster state is checked while there are no writes."""
 
 _SLEEP_SECONDS_MIN: Final = 0.02
@@ -146,7 +149,7 @@ class WatchRegistry:
             )
         if self._path_characters + watch.size > PATH_CHARACTERS_MAX:
             raise TooManyRequests("this node has reached its size limit for watched paths; poll the paths instead")
-        self._require_shares(watch.tenant, watch.size)
+        self._require_tenant_capacity(watch.tenant, watch.size)
         watch.task = asyncio.current_task()
         if watch.task is None:
             raise Unavailable("a watch must run in an asyncio task")
@@ -158,7 +161,7 @@ class WatchRegistry:
 
     @contextmanager
     def reserve_subscription(self, token: str, tenant: str) -> Iterator[None]:
-        """Hold the slot of an event subscription, whose arguments are as for `Watch`. Raises TooManyRequests."""
+        """Reserve an event subscription's slot. `token` and `tenant` are as in `Watch`. Raises TooManyRequests."""
         if len(self) + self._subscription_count >= WATCHES_MAX:
             raise TooManyRequests(
                 f"this node has reached its limit of {WATCHES_MAX} watches and subscriptions; use another node"
@@ -167,7 +170,7 @@ class WatchRegistry:
             raise TooManyRequests(
                 f"this token has reached its limit of {SUBSCRIPTIONS_PER_TOKEN_MAX} subscriptions on this node"
             )
-        self._require_shares(tenant, 0)
+        self._require_tenant_capacity(tenant, 0)
         self._count_subscription(token, tenant, 1)
         try:
             yield
@@ -181,12 +184,12 @@ class WatchRegistry:
         if not self._subscriptions_by_token[token]:
             del self._subscriptions_by_token[token]
 
-    def _require_shares(self, tenant: str, size: int) -> None:
+    def _require_tenant_capacity(self, tenant: str, size: int) -> None:
         if tenant:
-            self._require_share(size, tenant, TENANT_SHARE, "this top-level namespace and its descendants")
-            self._require_share(size, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root")
+            self._require_capacity_in_share(size, tenant, TENANT_SHARE, "this top-level namespace and its descendants")
+            self._require_capacity_in_share(size, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root")
 
-    def _require_share(self, size: int, tenant: str, share: float, subject: str) -> None:
+    def _require_capacity_in_share(self, size: int, tenant: str, share: float, subject: str) -> None:
         has_slot = self._count_by_tenant[tenant] < WATCHES_MAX * share
         if not has_slot or self._path_characters_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
             raise TooManyRequests(f"{subject} have reached their watch quota on this node; poll the paths instead")
@@ -229,7 +232,7 @@ class WatchRegistry:
             while True:
                 with suppress(TimeoutError):
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
-                    async with asyncio.timeout(_TICK_SECONDS):
+                    async with asyncio.timeout(_STATE_POLL_INTERVAL_SECONDS):
                         await self._has_new_writes.wait()
                 self._terminate_outdated_watches(node_state())
                 if self._has_new_writes.is_set():

@@ -15,9 +15,9 @@ from strongroom_node.webhooks.store import EVENTS_LOST, NO_POSITION, STATES, Web
 BATCH_EVENTS: Final = 256
 """Events per transaction: at most 1 MB."""
 BATCH_DELAY_SECONDS: Final = 0.05
-"""Lets events accumulate, so that a busy cluster gets at most 20 more writes per second from a collector."""
+"""Delay in which new events accumulate, so that a collector adds at most 20 writes per second to a busy cluster."""
 SKIPPED_EVENTS_MAX: Final = 1024
-"""The position is stored after this many events that were not selected, long before the ring overwrites it."""
+"""The position is stored after this many events that were not selected, long before the event log wraps around."""
 POSITION_STORE_DELAY_SECONDS: Final = 10.0
 """The position is also stored after this time: a new active node applies the current selector to all later events."""
 

@@ -20,7 +20,7 @@ _KEY_BYTES_ALLOWED: Final = range(24, 65)
 _SECRET_PREFIX: Final = "whsec_"
 
 TEXT_CHARACTERS_MAX: Final = 2000
-"""Discord's limit, the lowest of the common chat systems."""
+"""Maximum length of a chat message. This is Discord's limit, the lowest of the common chat systems."""
 _LINE_CHARACTERS_MAX: Final = 300
 _REDUNDANT_FIELDS: Final = frozenset({"modified", "operation"})
 """Metadata that the event's type already implies."""
@@ -73,18 +73,20 @@ def encode_body(logged: LoggedEvent, body_format: str, cluster_name: str, cluste
 
 def format_text(event: Event, cluster_name: str) -> str:
     """Describe an event for a chat: a headline, and a line for each item of its metadata."""
-    text = f"{_quote(event.type)} on {_quote(cluster_name)}"
+    text = f"{_format_code(event.type)} on {_format_code(cluster_name)}"
     for name, value in {"namespace": event.namespace, "path": "", **event.metadata}.items():
         if not value or name in _REDUNDANT_FIELDS:
             continue
-        line = "\n" + _quote(f"{name}: {value if isinstance(value, str) else msgspec.json.encode(value).decode()}")
+        line = "\n" + _format_code(
+            f"{name}: {value if isinstance(value, str) else msgspec.json.encode(value).decode()}"
+        )
         if len(text) + len(line) >= TEXT_CHARACTERS_MAX:
             return text + _ELLIPSIS
         text += line
     return text
 
 
-def _quote(text: str) -> str:
+def _format_code(text: str) -> str:
     """Format a text as inline code. Tenants choose names and reasons, which must not mention a channel or forge a line.
 
     Slack interprets `<!channel>` and `<url|label>` even inside code, so angle brackets are replaced too.

@@ -15,7 +15,7 @@ from strongroom_node.webhooks.message import build_headers, encode_body
 from strongroom_node.webhooks.store import STATES, LoadedWebhook, WebhookStore, dequeue
 
 BACKOFF: Final = Backoff(1.0, 300.0)
-"""Without jitter, because one node sends, with one request at a time for each webhook."""
+"""The retry backoff. It needs no jitter, because only one node sends, with one request at a time for each webhook."""
 HOLD_POLL_SECONDS: Final = 1.0
 
 REJECTIONS_MAX: Final = 3
@@ -47,8 +47,8 @@ async def post_event(node: NodeServices, client: WebClient, webhook: LoadedWebho
     if 200 <= response.status < 300:
         return Attempt(response.status)
     retry_after = response.headers.get("retry-after", "")
-    seconds = min(float(retry_after), BACKOFF.max_seconds) if retry_after.isdecimal() else 0.0
-    return Attempt(response.status, f"the receiver responded with status {response.status}", seconds)
+    retry_after_seconds = min(float(retry_after), BACKOFF.max_seconds) if retry_after.isdecimal() else 0.0
+    return Attempt(response.status, f"the receiver responded with status {response.status}", retry_after_seconds)
 
 
 class Sender:
@@ -78,7 +78,7 @@ class Sender:
         webhook, state = self._store.get_webhook(self._name), STATES.get(self._store.view, self._id)
         if webhook is None or state is None:
             return False
-        logged = self._store.get_first(self._id, state)
+        logged = self._store.get_oldest_event(self._id, state)
         if logged is None:
             await self.wake.wait()
             return True

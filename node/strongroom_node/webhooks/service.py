@@ -13,7 +13,7 @@ from strongroom_node.webhooks.sender import Sender
 from strongroom_node.webhooks.store import STATES, WebhookStore
 
 RECONCILE_INTERVAL_SECONDS: Final = 30.0
-"""Catches changes for which `notify_change` was not called, because the request was cancelled during its write."""
+"""Poll interval for changes that `notify_change` missed, because their request was cancelled during its write."""
 
 
 class _RunningWebhook(NamedTuple):

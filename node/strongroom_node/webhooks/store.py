@@ -22,7 +22,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
 
 QUEUE_EVENTS_MAX: Final = 5000
-"""At most 20 MB of the largest events, and few enough keys to delete in one transaction."""
+"""Maximum events in a queue: 20 MB of the largest events, and few enough keys to delete in one transaction."""
 QUEUE_RESUME_FRACTION: Final = 0.9
 """A full queue accepts events again at this level. Otherwise every other message could be a notice of a loss."""
 
@@ -46,7 +46,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     previous_key_expires_at: float = msgspec.field(name="previous_key_expires", default=0.0)
 
     def list_keys(self, now: float) -> tuple[bytes, ...]:
-        """Return the keys that sign at this time."""
+        """Return the signing keys: the current one, and the previous one until it expires."""
         return (self.key, self.previous_key) if now < self.previous_key_expires_at else (self.key,)
 
     def __repr__(self) -> str:
@@ -119,7 +119,7 @@ def create_notice(event_type: str, message: str, now: float) -> LoggedEvent:
 
 
 class WebhookStore:
-    """Reads and writes the records."""
+    """The stored settings, states and queues of all webhooks."""
 
     def __init__(self, barrier: Barrier) -> None:
         self.view = barrier.view("webhooks/")
@@ -139,7 +139,7 @@ class WebhookStore:
             STATES.put(tx, webhook.id, None, None)
             tx.delete_tree(f"{_QUEUES.prefix}{webhook.id}/")
 
-    def get_first(self, webhook_id: str, state: WebhookState) -> LoggedEvent | None:
+    def get_oldest_event(self, webhook_id: str, state: WebhookState) -> LoggedEvent | None:
         """Return the first event of a queue, or None if it is empty."""
         entry = _QUEUES.get(self.view, f"{webhook_id}/{state.head}")
         return None if entry is None else LoggedEvent(entry.event, entry.index)

@@ -11,7 +11,7 @@ from strongroom_node.audit.writer import RecordLost
 from strongroom_storage.write_future import WriteFuture
 
 MESSAGE_BYTES: Final = 4 << 20
-"""Record bytes per message. A few large batch requests can exceed the size limit of a message, so batches are split."""
+"""Maximum bytes of records per message. The records of a few large requests could otherwise exceed its size limit."""
 
 AuditBatch = Sequence[tuple[str, bytes]]
 

@@ -23,8 +23,8 @@ from strongroom_node.telemetry.log import LEVELS, ServerLog
 from strongroom_node.telemetry.watchdog import STALL_METRIC
 from strongroom_node.workers.messages import (
     AUDIT_RECORDS,
+    LOCAL_ENDPOINT_REQUEST,
     LOG_MESSAGE,
-    NODE_REQUEST,
     RECORDS_LOST_FIELD,
     REPORT,
     ROOT_KEY,
@@ -34,8 +34,8 @@ from strongroom_node.workers.messages import (
     WorkerLogMessage,
     WorkerReport,
     WorkerSettings,
+    build_worker_config,
     decode_connection,
-    serialize_core_config,
     serialize_listener,
 )
 from strongroom_storage.errors import StorageError
@@ -69,7 +69,7 @@ class WorkerHandlers:
         self._locks_memory = locks_memory
         self._handlers_by_kind: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             REQUEST[KIND]: self._handle_request,
-            NODE_REQUEST[KIND]: self._handle_local_request,
+            LOCAL_ENDPOINT_REQUEST[KIND]: self._handle_local_request,
             STARTUP[KIND]: self._build_startup_settings,
             ROOT_KEY[KIND]: self._export_root_key,
             SETTINGS[KIND]: self._build_settings_response,
@@ -125,14 +125,14 @@ class WorkerHandlers:
         startup_settings = StartupSettings(
             core.components.barrier.keys.root_key(),
             self._store_directory,
-            serialize_core_config(core.config),
+            build_worker_config(core.config),
             self._collect_settings(),
             self._locks_memory(),
         )
         return ForwardedResponse({}, msgpack.encode(startup_settings))
 
     async def _export_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
-        """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process also awaits it."""
+        """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process has not received it yet."""
         return ForwardedResponse({}, self._core.components.barrier.keys.export_root_key())
 
     async def _build_settings_response(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:

@@ -32,7 +32,7 @@ AUDIT_RECORDS: Final = {KIND: "records"}
 
 RECORDS_LOST_FIELD: Final = "lost"
 
-NODE_REQUEST: Final = {KIND: "tell"}
+LOCAL_ENDPOINT_REQUEST: Final = {KIND: "tell"}
 """A request for node status or a key ceremony: listener index, method, headers, path, query and body."""
 
 READY: Final = b"r"
@@ -104,7 +104,7 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """The milliseconds of each stall of the worker's event loop."""
 
 
-def serialize_core_config(config: CoreConfig) -> CoreConfig:
+def build_worker_config(config: CoreConfig) -> CoreConfig:
     """Return the part of the configuration that a worker needs, without secrets or join settings."""
     return replace(config, sanitized={}, dev_root_token="", retry_join=(), data_directory=None)
 

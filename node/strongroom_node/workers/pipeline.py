@@ -47,17 +47,17 @@ from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_typ
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
-from strongroom_node.workers.messages import AUDIT_RECORDS, NODE_REQUEST, RECORDS_LOST_FIELD, WorkerReport
+from strongroom_node.workers.messages import AUDIT_RECORDS, LOCAL_ENDPOINT_REQUEST, RECORDS_LOST_FIELD, WorkerReport
 from strongroom_storage.errors import NotActive, StorageError
 
 _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
 """The URLs whose data does not fit in a message, because it is unbounded in size or streamed indefinitely."""
 
 _TENANT_STREAMING_SUFFIXES: Final = tuple(f"/sys/{path.pattern}" for path in TENANT_PATHS if path.streams)
-"""The suffixes of such URLs if they start with a namespace."""
+"""The suffixes of the streaming URLs that start with a namespace."""
 
 (_STREAMING_INFIX,) = (f"/sys/{path.pattern.partition('{')[0]}" for path in PATHS if path.streams and path.captures)
-"""What precedes the placeholder in the only such URL that has one. Every request is searched for it."""
+"""The text before the placeholder in the only streaming URL that has one. Every request's path is searched for it."""
 
 AUDIT_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
@@ -163,12 +163,12 @@ async def _raise_not_active() -> None:
 
 
 def _declare_worker_system_type(shared: SharedSystemState, runtime: NamespaceRuntime) -> EngineType:
-    paths = _route_to_core(is_root=runtime.components.namespace.is_root)
+    paths = _build_worker_system_paths(is_root=runtime.components.namespace.is_root)
     return replace(declare_system_type(runtime, None, shared), paths=paths)
 
 
 @cache
-def _route_to_core(*, is_root: bool) -> tuple[Path, ...]:
+def _build_worker_system_paths(*, is_root: bool) -> tuple[Path, ...]:
     """Adapt `sys/` to a worker: paths that need the node's status or in-memory state go to the core process."""
     paths = PATHS if is_root else TENANT_PATHS
     return tuple(path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in paths)
@@ -207,7 +207,7 @@ class WorkerResponder(Responder):
             if not head.supports_chunked:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
             serialized_request = serialize_request(head, body if upload is None else None)
-            return self._pass_through(connection, serialized_request + connection.detach_transport())
+            return self._relay_to_core_process(connection, serialized_request + connection.detach_transport())
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._poll_changes()
         return super().start_response(head, body, connection, upload)
@@ -223,7 +223,7 @@ class WorkerResponder(Responder):
             return False
         return f"/{relative}" in _TENANT_STREAMING_SUFFIXES or f"/{relative}".startswith(_STREAMING_INFIX)
 
-    async def _pass_through(self, connection: HTTPConnection, received: bytes) -> EncodedResponse:
+    async def _relay_to_core_process(self, connection: HTTPConnection, received: bytes) -> EncodedResponse:
         own_socket, core_socket = create_socket_pair(socket.SOCK_STREAM)
         with core_socket:
             is_returned = self._return_connection(core_socket, connection.peer)
@@ -252,6 +252,6 @@ class WorkerResponder(Responder):
 
     async def _forward_local_request(self, payload: bytes) -> EncodedResponse:
         try:
-            return await self._gateway.send(NODE_REQUEST, payload)
+            return await self._gateway.send(LOCAL_ENDPOINT_REQUEST, payload)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
             return build_exception_response(error)

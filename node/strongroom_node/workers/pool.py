@@ -43,7 +43,7 @@ class WorkerPool:
         self._core = core
         self._backend = backend
         self._handlers = handlers
-        self._count = count
+        self._worker_count = count
         self._shared_memory = shared_memory
         self._processes: list[WorkerProcess] = []
         self._connection_count = 0
@@ -56,7 +56,7 @@ class WorkerPool:
         await asyncio.sleep(START_DELAY_SECONDS)
         self._publish_standalone_era()
         try:
-            await asyncio.gather(*(self._supervise_slot() for _ in range(self._count)))
+            await asyncio.gather(*(self._supervise_slot() for _ in range(self._worker_count)))
         finally:
             self._shared_memory.standalone_era = -1
             processes, self._processes = self._processes, []

@@ -130,8 +130,8 @@ class WorkerService:
         self._background.start("report", self._report_periodically)
         tuning.tune_interpreter()
         self._channel.send(READY)
-        seconds, idle_seconds = await self._exit_request
-        await asyncio.gather(*(listener.drain(seconds, idle_seconds) for listener in self._listeners))
+        timeout_seconds, idle_seconds = await self._exit_request
+        await asyncio.gather(*(listener.drain(timeout_seconds, idle_seconds) for listener in self._listeners))
         if self._pipeline is not None:
             await self._pipeline.namespaces.close()
         await self._send_report()
@@ -149,10 +149,10 @@ class WorkerService:
     async def _poll_store(self) -> None:
         while self._mirror is not None:
             self._mirror.log.poll_changes()
-            trim_seconds = self._mirror.backend.trim()
+            next_trim_delay_seconds = self._mirror.backend.trim()
             if self._mirror.barrier.keys.is_behind:
                 await self._fetch_root_key(self._mirror.barrier)
-            await asyncio.sleep(min(POLL_INTERVAL_SECONDS, trim_seconds))
+            await asyncio.sleep(min(POLL_INTERVAL_SECONDS, next_trim_delay_seconds))
 
     async def _fetch_root_key(self, barrier: Barrier) -> None:
         """Fetch the next root key. Until it arrives, the core process serves the data encrypted under it."""

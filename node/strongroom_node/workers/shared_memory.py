@@ -20,7 +20,7 @@ class NodeSharedMemory:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
         self.descriptor = descriptor
         self._memory = memoryview(mmap.mmap(descriptor, _BUCKET_TABLE.stop))
-        self._numbers = self._memory[: _BUCKET_KEY.start].cast("q")  # aligned 8-byte values: access is atomic
+        self._int64_view = self._memory[: _BUCKET_KEY.start].cast("q")  # aligned 8-byte values: access is atomic
 
     @classmethod
     def create(cls) -> Self:
@@ -35,11 +35,11 @@ class NodeSharedMemory:
     @property
     def standalone_era(self) -> int:
         """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`."""
-        return self._numbers[_STANDALONE_ERA_INDEX]
+        return self._int64_view[_STANDALONE_ERA_INDEX]
 
     @standalone_era.setter
     def standalone_era(self, era: int) -> None:
-        self._numbers[_STANDALONE_ERA_INDEX] = era
+        self._int64_view[_STANDALONE_ERA_INDEX] = era
 
     @property
     def buckets(self) -> RateLimitBuckets:

@@ -15,7 +15,7 @@ class InmemBackend:
         self._records: SortedDict[bytes, bytes] = SortedDict()
         self.get: Get = self._records.get
         self.epoch = 0
-        self._bytes = 0
+        self._size_bytes = 0
 
     def create_seeker(self) -> Seek:
         """Return a function that finds the first key at or after a given key."""
@@ -44,10 +44,10 @@ class InmemBackend:
         for key, record in changes:
             previous = records.get(key)
             if previous is not None:
-                self._bytes -= len(key) + len(previous)
+                self._size_bytes -= len(key) + len(previous)
             if record is not None:
                 records[key] = record
-                self._bytes += len(key) + len(record)
+                self._size_bytes += len(key) + len(record)
             elif previous is not None:
                 del records[key]
         self.epoch += 1
@@ -58,7 +58,7 @@ class InmemBackend:
 
     def size_bytes(self) -> int:
         """Return the total size of keys and records."""
-        return self._bytes
+        return self._size_bytes
 
     def close(self) -> None:
         """Discard all records."""

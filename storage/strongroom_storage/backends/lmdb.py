@@ -35,10 +35,11 @@ _READ_BATCH_BYTES: Final = 64 << 10
 # that is how LMDB reports a partial write.
 _FREE_BYTES_MIN: Final = 64 << 20
 
-# Enough for the lock file and the first pages. LMDB maps the lock file, so a full disk would cause a bus error.
+# Free space that a new store needs for its lock file and first pages. LMDB maps the lock file, so a full disk would
+# cause a bus error.
 _NEW_STORE_BYTES: Final = 64 << 10
 
-# Address space, not memory or disk. The map is doubled when it is full.
+# The initial size of the map, which takes address space but no memory or disk. The map is doubled when it is full.
 MAP_BYTES_MIN: Final = 64 << 30
 
 
@@ -153,14 +154,14 @@ class LMDBBackend:
             except lmdb.MapFullError:
                 self._grow()
             except lmdb.Error as error:
-                self._require_space(error)
+                self._raise_if_disk_full(error)
                 raise
             else:
                 return
             finally:
                 self._renew_reader()
 
-    def _require_space(self, error: lmdb.Error) -> None:
+    def _raise_if_disk_full(self, error: lmdb.Error) -> None:
         """Raise StoreFull if a transaction was aborted because the disk is full. The store is then unchanged."""
         code = getattr(error, "code", 0)  # only errors without a class of their own have a code
         is_full = isinstance(error, lmdb.DiskError) or code == errno.EDQUOT

@@ -22,9 +22,9 @@ class LMDBSnapshot:
 
     def __init__(self, file: Path, transaction: Any, page_bytes: int, pages: int) -> None:
         self._transaction = transaction
-        self._source = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
+        self._source_descriptor = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
         self._size = page_bytes * pages
-        self._meta_pages = os.pread(self._source, META_PAGES * page_bytes, 0)
+        self._meta_pages = os.pread(self._source_descriptor, META_PAGES * page_bytes, 0)
         self._is_invalidated = False
 
     def copy_to(self, target: Path, is_stopping: Callable[[], bool] = bool) -> bool:
@@ -39,7 +39,9 @@ class LMDBSnapshot:
             while offset < self._size:
                 if is_stopping() or self._is_invalidated:
                     return False
-                copied_bytes = copy_file_bytes(self._source, file, offset, min(_CHUNK_BYTES, self._size - offset))
+                copied_bytes = copy_file_bytes(
+                    self._source_descriptor, file, offset, min(_CHUNK_BYTES, self._size - offset)
+                )
                 os.fdatasync(file)
                 if copied_bytes == 0:
                     break  # trailing pages that were never written
@@ -58,7 +60,7 @@ class LMDBSnapshot:
         """Allow the store to reuse the pinned pages."""
         self._is_invalidated = True
         self._transaction.abort()
-        os.close(self._source)
+        os.close(self._source_descriptor)
 
 
 def copy_file_bytes(source: int, target: int, offset: int, count: int) -> int:

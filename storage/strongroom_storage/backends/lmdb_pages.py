@@ -13,7 +13,7 @@ from strongroom_storage.errors import StoreCorrupt
 
 # Source: mdb.c of LMDB 0.9, with 64-bit numbers: MDB_meta, MDB_page, MDB_node, MDB_IDL.
 _FREE_ROOT_OFFSET: Final = 80
-_TRANSACTION_OFFSET: Final = 144
+_TRANSACTION_ID_OFFSET: Final = 144
 _NO_PAGE: Final = (1 << 64) - 1
 _PAGE: Final = Struct("<10xHH2x")  # flags, end of the list of nodes
 _NODE: Final = Struct("<HHHH")  # size or page (low, middle), flags or page (high), size of the key
@@ -35,7 +35,7 @@ def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
             free_pages = _read_free_pages(stream, page_bytes, file_pages)
         except (error, OSError, OverflowError):
             free_pages = set()
-    file_pages = file.stat().st_size // page_bytes  # another process may have used some of them since
+    file_pages = file.stat().st_size // page_bytes  # another process may have extended the file since
     if not free_pages.issuperset(range(file_pages, pages)):
         raise StoreCorrupt(f"{file} is truncated: {file_pages} of {pages} pages; move it aside to rebuild it")
 
@@ -47,7 +47,7 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
         file.seek(number * page_bytes)
         return file.read(size)
 
-    latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_OFFSET))
+    latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_ID_OFFSET))
     pending_pages, free_pages = [_NUMBER.unpack_from(latest, _FREE_ROOT_OFFSET)[0]], set[int]()
     while pending_pages and pending_pages[-1] != _NO_PAGE:
         page = read(pending_pages.pop())

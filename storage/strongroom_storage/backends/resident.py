@@ -15,10 +15,10 @@ _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _STATM: Final = Path("/proc/self/statm")
 _MAPS: Final = Path("/proc/self/maps")
 
-# With 70 MB of interpreter, libraries and caches this keeps a process below 250 MB.
+# The limit on resident file pages. With 70 MB of interpreter, libraries and caches, it keeps a process below 250 MB.
 RESIDENT_BYTES_MAX: Final = 144 << 20
 
-# Releasing the entire map at once would block requests for 10 ms.
+# The map is released in this many parts, because releasing it at once would block requests for 10 ms.
 _PARTS: Final = 64
 CHECK_INTERVAL_SECONDS: Final = 0.25
 """Poll interval while below the limit. At 5,000 random reads a second, 64 KiB each, RSS grows 80 MB per interval."""

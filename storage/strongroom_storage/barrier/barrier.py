@@ -227,19 +227,21 @@ class Barrier:
         write_future = self._log.submit([*replicated, *operations] if replicated else operations)
         self._transaction_count += 1
         self._writes_in_flight += 1
-        writer = self._transaction_count
+        transaction_number = self._transaction_count
         for key, value in writes.items():
-            self.in_flight.set(key, value, writer)
-        write_future.add_done_callback(partial(self._complete_write, write_future, list(writes), writer, decoded))
+            self.in_flight.set(key, value, transaction_number)
+        write_future.add_done_callback(
+            partial(self._complete_write, write_future, list(writes), transaction_number, decoded)
+        )
         return write_future
 
     def _complete_write(
-        self, write_future: WriteFuture, keys: list[bytes], writer: int, decoded: Sequence[Decoded]
+        self, write_future: WriteFuture, keys: list[bytes], transaction_number: int, decoded: Sequence[Decoded]
     ) -> None:
         for path, value, decode, decoded_value in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if write_future.error is None and self.in_flight.values.get(path.encode()) is value:
                 self.record_cache.update_if_cached(path, write_future.result(), decode, decoded_value, len(value))
-        self.in_flight.remove_writer(keys, writer)
+        self.in_flight.remove_writer(keys, transaction_number)
         self._writes_in_flight -= 1
         self._has_dropped_overlay = self._has_dropped_overlay and self._writes_in_flight > 0

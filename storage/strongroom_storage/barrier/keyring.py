@@ -12,8 +12,8 @@ VERSION: Final = 1
 
 # Vault's default: 90 % of 2**32, so that lost counts do not carry a term over the limit of AES-GCM.
 OPERATIONS_MAX_DEFAULT: Final = 3_865_470_566
-OPERATIONS_MAX_MIN: Final = 1_000_000  # Vault's minimum
-INTERVAL_SECONDS_MIN: Final = 24 * 3600  # Vault's minimum, apart from 0
+OPERATIONS_MAX_MIN: Final = 1_000_000  # the lowest `max_operations` that Vault accepts
+INTERVAL_SECONDS_MIN: Final = 24 * 3600  # the shortest rotation interval that Vault accepts, apart from 0
 
 
 @dataclass(frozen=True, slots=True)

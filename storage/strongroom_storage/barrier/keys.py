@@ -34,7 +34,7 @@ class BarrierKeys:
         """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
         self.by_term: dict[int, AEAD] = {}
         self.by_prefix: dict[bytes, AEAD] = {}
-        """The ciphers by `build_record_prefix` prefix, for lookup on reads."""
+        """The ciphers by the result of `build_record_prefix`, so that a read need not parse a record's header."""
         self.seal_record: Callable[[bytes, bytes], bytes] | None = None
         """Encrypts a key's value under the active term, and returns the record without its index."""
         self.replacements = 0
@@ -144,7 +144,7 @@ class BarrierKeys:
         return self.keyring
 
     def require_current(self) -> None:
-        """Raise NotActive if the keys are stale, because the next keyring might not decrypt what they encrypt."""
+        """Raise NotActive if the keys are stale: the stored keyring might not decrypt records encrypted with them."""
         if self.is_behind:
             raise NotActive(STALE_ROOT_KEY_MESSAGE)
 

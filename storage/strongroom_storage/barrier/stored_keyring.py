@@ -18,8 +18,8 @@ from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, encode_value_key
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown, RootKeyInvalid
 from strongroom_storage.log import Operation, WriteLog
 
-# A crash loses about this many encryptions from the count: less than 0.002 % of a term's limit.
-_COUNT_PERSIST_INTERVAL: Final = 1 << 16
+# The count is stored after this many encryptions. A crash loses about as many: less than 0.002 % of a term's limit.
+_PERSIST_INTERVAL_ENCRYPTIONS: Final = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,10 @@ class StoredKeyring:
             return keyring.active.term
 
     async def adopt(self, keyring: Keyring) -> bool:
-        """Store another site's keyring under this site's root key. Return False if it lacks a key that is in use."""
+        """Store another site's keyring under this site's root key.
+
+        Returns False, and stores nothing, if this site is not fenced or `keyring` lacks one of the current keys.
+        """
         async with self._lock:
             if self._fence.prefixes is None or not keyring.extends(self._keys.require_keyring()):
                 return False
@@ -147,7 +150,7 @@ class StoredKeyring:
         if keyring.is_rotation_due(encryptions, self._clock()):
             await self.rotate()
             return True
-        if encryptions >= active.encryptions + _COUNT_PERSIST_INTERVAL:
+        if encryptions >= active.encryptions + _PERSIST_INTERVAL_ENCRYPTIONS:
             await self.persist_counts()
         return False
 

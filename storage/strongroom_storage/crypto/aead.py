@@ -40,11 +40,11 @@ class AEAD:
 
     def open(self, sealed: bytes, associated_data: bytes, offset: int = 0) -> bytes:
         """Decrypt the output of `seal`, starting at `offset`. Raises FrameInvalid."""
-        body = offset + NONCE_BYTES
-        if len(sealed) < body + TAG_BYTES:
+        body_offset = offset + NONCE_BYTES
+        if len(sealed) < body_offset + TAG_BYTES:
             raise FrameInvalid("an encrypted record is truncated")
         try:
-            return self._decrypt(sealed[offset:body], sealed[body:], associated_data)
+            return self._decrypt(sealed[offset:body_offset], sealed[body_offset:], associated_data)
         except InvalidTag:
             raise FrameInvalid("record authentication failed: it was modified or moved to another key") from None
 

@@ -11,7 +11,7 @@ BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
 
 # Four byte values map to each character. The remaining eight are discarded to avoid modulo bias.
 _BASE62_BIASED_BYTES: Final = bytes(range(62 * 4, 256))
-_BASE62_OF_BYTES: Final = BASE62.encode() * 4 + bytes(len(_BASE62_BIASED_BYTES))
+_BASE62_TRANSLATION_TABLE: Final = BASE62.encode() * 4 + bytes(len(_BASE62_BIASED_BYTES))
 
 random_bytes = os.urandom
 
@@ -20,7 +20,7 @@ def random_base62(length: int) -> str:
     """Generate `length` uniformly distributed letters and digits (5.95 bits per character)."""
     letters = b""
     while len(letters) < length:
-        letters += os.urandom(length - len(letters) + 4).translate(_BASE62_OF_BYTES, _BASE62_BIASED_BYTES)
+        letters += os.urandom(length - len(letters) + 4).translate(_BASE62_TRANSLATION_TABLE, _BASE62_BIASED_BYTES)
     return letters[:length].decode()
 
 

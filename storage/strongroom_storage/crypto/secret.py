@@ -48,7 +48,7 @@ class SecretBytes:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         """Wipe the secret at the end of the block."""
         self.wipe()

@@ -116,8 +116,8 @@ class RekeyParameters:
 class RekeyProgress:
     """The state of one rekey: collection of the old shares, then optional verification of the new shares.
 
-    The new key stays in memory until verification completes. `threshold` refers to the *old* key. A rekey that
-    was started with a token can be canceled or replaced only with one (`requires_token`).
+    The new key stays in memory until verification completes. `offer` takes the *old* key's threshold. A rekey that
+    was started with a token can be canceled or replaced only with a token (`requires_token`).
     """
 
     parameters: RekeyParameters

@@ -3,10 +3,10 @@
 A share is the polynomial's values (one byte for each byte of the secret) and then its x coordinate.
 The field is GF(2)[z] modulo z^8 + z^4 + z^3 + z + 1 (0x11b).
 
-Everything secret is a *vector*: all bytes of a secret in one integer, eight bits a lane. The only product
+Each secret value is a *vector*: one integer with an 8-bit lane for each of its bytes. The only product
 needed is vector times public scalar (an x coordinate, or what follows from x coordinates alone). It takes
 the same shifts, masks and additions whatever the lanes hold: no table is indexed and no branch is taken on
-a secret. What CPython itself does with integers of equal length is the limit of that claim.
+a secret. The code is constant-time only as far as CPython's arithmetic on integers of equal length is.
 
 Source: A. Shamir, "How to share a secret", 1979; FIPS 197 §4.2 for the field.
 """
@@ -22,7 +22,7 @@ SHARES_MAX: Final = 255
 SHARE_OVERHEAD_BYTES: Final = 1
 
 _REDUCTION: Final = 0x1B
-_ORDER_KEY_BYTES: Final = 8
+_SORT_KEY_BYTES: Final = 8
 
 
 def _multiply_lanes(lanes: int, scalar: int, width: int) -> int:
@@ -54,8 +54,8 @@ def invert(element: int) -> int:
 
 def _choose_coordinates(count: int, entropy: Callable[[int], bytes]) -> list[int]:
     """Choose distinct random x coordinates from 1..255 with one draw, so that bad entropy cannot cause a loop."""
-    keys = entropy(SHARES_MAX * _ORDER_KEY_BYTES)
-    order = sorted(range(1, SHARES_MAX + 1), key=lambda x: keys[(x - 1) * _ORDER_KEY_BYTES : x * _ORDER_KEY_BYTES])
+    keys = entropy(SHARES_MAX * _SORT_KEY_BYTES)
+    order = sorted(range(1, SHARES_MAX + 1), key=lambda x: keys[(x - 1) * _SORT_KEY_BYTES : x * _SORT_KEY_BYTES])
     return order[:count]
 
 

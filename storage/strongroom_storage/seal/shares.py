@@ -14,7 +14,7 @@ SHARE_BYTES_MIN: Final = 16
 """The length of the shortest AES key. A shorter share was mistyped."""
 SHARE_BYTES_MAX: Final = KEY_BYTES + shamir.SHARE_OVERHEAD_BYTES
 _INPUT_CHARACTERS_MAX: Final = 1024
-"""Far above the 66 characters of a hex-encoded share. Longer input is never decoded."""
+"""The longest input that is decoded, far above the 66 characters of a hex-encoded share."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,7 @@ def check_share_length(share: bytes, threshold: int) -> None:
 
 
 def check_share(share: bytes) -> None:
-    """Raise ShareInvalid if the length is outside the range of valid shares."""
+    """Raise ShareInvalid if a share is too short or too long for any threshold; see also `check_share_length`."""
     if len(share) < SHARE_BYTES_MIN:
         raise ShareInvalid(f"key is shorter than minimum {SHARE_BYTES_MIN} bytes")
     if len(share) > SHARE_BYTES_MAX:

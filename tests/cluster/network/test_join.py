@@ -110,7 +110,7 @@ def test_challenge_is_bound_to_the_node_id(challenger: JoinChallenger) -> None:
     with pytest.raises(JoinFailed, match="another node"):
         solve_challenge(KEY, challenge, CANDIDATE)
     # Even a holder of the key cannot use the challenge with another node ID.
-    nonce = joining._read_challenge(challenger._salts[0].aead, challenge)[0]
+    nonce = joining._read_challenge(challenger._salted_keys[0].aead, challenge)[0]
     with pytest.raises(JoinRejected, match="is invalid"):
         challenger.verify_proof(challenge, joining._compute_proof(nonce, CANDIDATE), CANDIDATE, 101.0)
 
@@ -175,7 +175,7 @@ def test_challenge_flood_uses_no_memory_and_blocks_no_join(challenger: JoinChall
     challenge = challenger.issue_challenge("n4", 100.0)
     assert len({challenger.issue_challenge("n4", 100.0) for _ in range(4000)}) == 4000
     assert not challenger._solved_challenges
-    assert len(challenger._salts) == 2
+    assert len(challenger._salted_keys) == 2
     challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 130.0)
 
 

@@ -28,14 +28,14 @@ def build_append_entries(previous: int, previous_term: int, terms: list[int]) ->
 
 def test_matching_entries_are_not_truncated() -> None:
     result = match_entries(build_journal(LOG), build_append_entries(1, 1, [1, 2]))
-    assert (result.verified, result.entries, result.truncates) == (3, (), False)
+    assert (result.match_index, result.entries, result.truncates) == (3, (), False)
     result = match_entries(build_journal(LOG), build_append_entries(2, 1, [2, 2, 2, 3]))
-    assert (result.verified, [entry[1] for entry in result.entries], result.truncates) == (6, [6], False)
+    assert (result.match_index, [entry[1] for entry in result.entries], result.truncates) == (6, [6], False)
 
 
 def test_conflicting_entry_truncates_the_log() -> None:
     result = match_entries(build_journal(LOG), build_append_entries(2, 1, [2, 3]))
-    assert (result.verified, result.previous_index, [entry[1] for entry in result.entries]) == (4, 3, [4])
+    assert (result.match_index, result.previous_index, [entry[1] for entry in result.entries]) == (4, 3, [4])
     assert result.truncates
 
 
@@ -48,9 +48,9 @@ def test_gap_or_term_mismatch_is_rejected_with_a_retry_index() -> None:
 def test_entries_covered_by_a_snapshot_count_as_matching() -> None:
     log = build_journal(LOG, commit=5)
     log.deleteEntriesTo(3)
-    assert match_entries(log, build_append_entries(0, 0, [1, 1, 2])).verified == 3
+    assert match_entries(log, build_append_entries(0, 0, [1, 1, 2])).match_index == 3
     result = match_entries(log, build_append_entries(1, 1, [1, 2, 2, 2, 3]))
-    assert (result.verified, [entry[1] for entry in result.entries]) == (6, [6])
+    assert (result.match_index, [entry[1] for entry in result.entries]) == (6, [6])
 
 
 @pytest.mark.integration
@@ -66,12 +66,12 @@ def test_follower_log_matches_the_leader_up_to_the_verified_index(follower_terms
     log = build_journal(follower_terms)
     terms = leader_terms[start : start + count]
     result = match_entries(log, build_append_entries(start, leader_terms[start - 1] if start else 0, terms))
-    if result.verified is None:
+    if result.match_index is None:
         return
     if result.truncates:
         log.deleteEntriesFrom(result.previous_index + 1 - log.base_index)
     for data, index, term in result.entries:
         log.add(data, index, term)
-    assert result.verified == start + len(terms)
-    stored_terms = [log.term_at(index) for index in range(start + 1, result.verified + 1)]
+    assert result.match_index == start + len(terms)
+    stored_terms = [log.term_at(index) for index in range(start + 1, result.match_index + 1)]
     assert stored_terms == terms

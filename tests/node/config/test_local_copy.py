@@ -9,7 +9,7 @@ import pytest
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_node.config import local_copy
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.local_copy import claim_legacy_directory, with_default_copy_path
+from strongroom_node.config.local_copy import apply_default_storage_path, claim_legacy_directory
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
 
@@ -26,7 +26,7 @@ def configure(port=8200, url="postgres://u:pw@db/vault", **settings):
 
 
 def choose(config, **environ):
-    return Path(with_default_copy_path(config, environ).storage.path)
+    return Path(apply_default_storage_path(config, environ).storage.path)
 
 
 def test_default_directory_depends_on_database_and_listener_but_not_on_the_password(tmp_path):

@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.seal_environment import with_environment
+from strongroom_node.config.seal_environment import apply_seal_environment
 
 TRANSIT = {
     "VAULT_ADDR": "https://env:8200",
@@ -28,7 +28,7 @@ AWS = {
 
 
 def resolve_settings(kind, environ, *, disabled=False, **settings):
-    return dict(with_environment(SealConfig(kind, disabled=disabled, settings=settings), environ).settings)
+    return dict(apply_seal_environment(SealConfig(kind, disabled=disabled, settings=settings), environ).settings)
 
 
 def test_transit_can_be_configured_by_the_environment_alone():
@@ -122,4 +122,4 @@ def test_other_seal_types_ignore_the_environment(kind):
 
 
 def test_repr_hides_values_from_the_environment():
-    assert "env-token" not in repr(with_environment(SealConfig("transit"), TRANSIT))
+    assert "env-token" not in repr(apply_seal_environment(SealConfig("transit"), TRANSIT))

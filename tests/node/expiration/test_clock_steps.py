@@ -48,7 +48,7 @@ class Rotations:
 @pytest.fixture(params=["", "team/"], ids=["root", "namespace"])
 async def rotations(request, monkeypatch):
     for module in ("expiration.worker", "namespaces.scheduler"):
-        monkeypatch.setattr(f"strongroom_node.{module}.ROUND_INTERVAL_SECONDS", 0.001)
+        monkeypatch.setattr(f"strongroom_node.{module}.SCAN_INTERVAL_SECONDS_MIN", 0.001)
     async with running_node() as node:
         rotations = Rotations(node, request.param)
         await node.request("update", "sys/namespaces/team")

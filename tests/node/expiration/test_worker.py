@@ -261,10 +261,10 @@ async def test_sweep_reads_one_page_at_a_time(harness, monkeypatch):
 async def test_consecutive_expiries_are_batched_into_one_commit_per_interval(harness, monkeypatch):
     """Each round is a commit, which costs a cluster as much as dozens of requests.
 
-    Rounds start at least `ROUND_INTERVAL_SECONDS` apart, however slow the machine is.
+    Scans start at least `SCAN_INTERVAL_SECONDS_MIN` apart, however slow the machine is.
     """
     interval = 0.05
-    monkeypatch.setattr(worker_module, "ROUND_INTERVAL_SECONDS", interval)
+    monkeypatch.setattr(worker_module, "SCAN_INTERVAL_SECONDS_MIN", interval)
     for ttl in range(1, 21):
         await harness.token(ttl=ttl)
     rounds = []

@@ -56,7 +56,8 @@ async def test_custom_content_security_policy_of_a_listener_does_not_remove_the_
     async with edge(ui=True, custom_headers={"default": {"Content-Security-Policy": custom}}) as node:
         client = await node.connect()
         headers = (await client.get("/ui/manual/")).headers
-        assert [value for name, value in headers if name == "Content-Security-Policy"] == [custom, manual.POLICY]
+        policies = [value for name, value in headers if name == "Content-Security-Policy"]
+        assert policies == [custom, manual.CONTENT_SECURITY_POLICY]
         assert (await client.get("/ui/"))["Content-Security-Policy"] == custom
 
 

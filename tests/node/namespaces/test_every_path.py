@@ -97,7 +97,7 @@ def build_requests(path, own: dict[str, str], others: list[dict[str, str]]):
 def dump_outside(node, namespace_id: str) -> dict[bytes, bytes]:
     """Return the records that do not belong to a namespace or its descendants."""
     barrier, store = node.core.store.barrier, node.core.namespaces.store
-    children = store.get_child_names(namespace_id)
+    children = store.get_child_names_view(namespace_id)
     inside = [namespace_id, *(children.get(name).decode() for name in children.list_page())]
     shared = ("namespaces/changed/", "namespaces/name/root/a", "core/wrapping-key", "core/usage-began")
     keys = [

@@ -36,7 +36,7 @@ async def test_an_evicted_namespace_is_freed_without_a_garbage_collection(node):
         references = {name: weakref.ref(getattr(components, name)) for name in names}
         del components
         node.core.namespaces.evict(node.ids["a"])
-        await node.core.namespaces.node.closing_engines.join()
+        await node.core.namespaces.node.engine_close_tasks.join()
         assert [name for name, reference in references.items() if reference() is not None] == []
     finally:
         gc.enable()

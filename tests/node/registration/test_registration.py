@@ -56,7 +56,7 @@ async def test_ttl_check_is_renewed_with_one_request_and_turns_critical_without_
     await registration.publish(ACTIVE)
     request_count = len(consul.requests)
     for _ in range(5):
-        consul.clock[0] += registration.renew_seconds
+        consul.clock[0] += registration.renew_interval_seconds
         await registration.publish(ACTIVE)
         assert consul.status(CHECK) == "passing"
     assert len(consul.requests) == request_count + 5
@@ -175,7 +175,7 @@ def test_incomplete_kubernetes_environment_is_rejected(environ, reason):
 class RecordingRegistration:
     """A registration that records what is published, and can be set to fail."""
 
-    renew_seconds = 60.0
+    renew_interval_seconds = 60.0
 
     def __init__(self):
         self.published, self.fails = asyncio.Queue(), False

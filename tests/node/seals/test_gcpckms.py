@@ -10,7 +10,7 @@ from support.servers.server import running_production
 from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.seal_environment import with_environment
+from strongroom_node.config.seal_environment import apply_seal_environment
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable
 
@@ -117,7 +117,7 @@ def test_an_invalid_stanza_is_rejected(change, message):
 def test_the_environment_overrides_the_stanza():
     environment = {"GOOGLE_PROJECT": "p", "GOOGLE_REGION": "r", "GOOGLE_CREDENTIALS": "c"}
     environment |= {"VAULT_GCPCKMS_SEAL_KEY_RING": "a", "VAULT_GCPCKMS_SEAL_CRYPTO_KEY": "b"}
-    merged = with_environment(SealConfig("gcpckms", settings=SETTINGS), environment).settings
+    merged = apply_seal_environment(SealConfig("gcpckms", settings=SETTINGS), environment).settings
     assert merged == {"project": "p", "region": "r", "credentials": "c", "key_ring": "a", "crypto_key": "b"}
 
 

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from support.samples.certificates import DAY, SampleCA
 
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
-from strongroom_node.http.server.tls import create_tls_context, load_certificates
+from strongroom_node.http.server.tls import create_tls_context, reload_certificates
 from strongroom_node.http.settings import JSONLimits, Timeouts
 from strongroom_node.server.listeners import (
     build_listener_settings,
@@ -103,7 +103,7 @@ def test_certificate_validity_metrics_follow_a_reload(tmp_path):
         MetricReading("listener.certificate.ends", first[1], label),
     ]
     second = write_certificate(60)
-    load_certificates(tls_listener.tls_context, settings.tls)
+    reload_certificates(tls_listener.tls_context, settings.tls)
     assert [reading.value for reading in collect_certificate_metrics([tls_listener])] == list(second)
     assert second[1] >= first[1] + 29 * DAY.total_seconds()
 

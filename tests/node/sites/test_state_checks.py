@@ -149,7 +149,9 @@ async def test_ticket_of_one_link_is_invalid_on_another():
     server = LinkServer(create_site(Phase.RUNNING), None)
     server._issue_ticket(LINK)
     ticket = server._issue_ticket(replace(LINK, id="north", public_keys=b"other"))
-    assert (await server._dispatch_once(LINK, b"peer", LinkRequest(b"", ticket, build_view(), Announce()))).needs_ticket
+    assert (
+        await server._redeem_ticket_and_dispatch(LINK, b"peer", LinkRequest(b"", ticket, build_view(), Announce()))
+    ).needs_ticket
 
 
 @pytest.mark.parametrize("phase", Phase)

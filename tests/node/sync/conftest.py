@@ -75,7 +75,7 @@ def store(kind, request, monkeypatch):
 @pytest.fixture
 async def node(store, monkeypatch):
     for module in ("expiration.worker", "namespaces.scheduler"):
-        monkeypatch.setattr(f"strongroom_node.{module}.ROUND_INTERVAL_SECONDS", 0.005)
+        monkeypatch.setattr(f"strongroom_node.{module}.SCAN_INTERVAL_SECONDS_MIN", 0.005)
     async with running_node(undo_window=3600.0) as running:
         store.cloud.clock.attach(running)
         await running.request("read", "sys/sync/config")

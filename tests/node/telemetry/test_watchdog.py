@@ -11,7 +11,7 @@ from support.harness.node import running_node
 
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.telemetry import watchdog
-from strongroom_node.telemetry.watchdog import LINES_PER_WINDOW_MAX, WINDOW_SECONDS, LogLimit, StallWatchdog
+from strongroom_node.telemetry.watchdog import LINES_PER_WINDOW_MAX, WINDOW_SECONDS, StallLogLimit, StallWatchdog
 
 
 def block_until(is_over):
@@ -95,7 +95,7 @@ async def test_loop_without_a_stall_is_not_reported(stall_watchdog, monkeypatch)
 
 
 def test_stall_logging_is_rate_limited_except_for_a_much_longer_stall():
-    limit = LogLimit()
+    limit = StallLogLimit()
     assert [limit.admit(1.0, 0.2) for _ in range(LINES_PER_WINDOW_MAX + 2)] == [0] * LINES_PER_WINDOW_MAX + [None] * 2
     assert [limit.admit(2.0, seconds) for seconds in (0.39, 0.4, 0.7)] == [None, 3, None]
     assert [limit.admit(1.0 + WINDOW_SECONDS, 0.2) for _ in range(2)] == [1, 0]

@@ -12,9 +12,9 @@ from strongroom_node.tokens.creation import (
     TokenRequest,
     draft_token,
     parse_token_request,
-    require_alias,
     require_parent,
     restrict_to_namespace,
+    validate_entity_alias,
 )
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.ttl import TTLLimits
@@ -222,13 +222,13 @@ def test_allowed_and_disallowed_policies_of_a_role_are_enforced():
 
 def test_an_entity_alias_needs_a_role_that_allows_it():
     role = TokenRole(name="r", allowed_entity_aliases=("web-*", "me"))
-    assert require_alias(TokenRequest(), None) == ""
-    assert require_alias(TokenRequest(entity_alias="Me"), role) == "me"
-    assert require_alias(TokenRequest(entity_alias="web-1"), role) == "web-1"
+    assert validate_entity_alias(TokenRequest(), None) == ""
+    assert validate_entity_alias(TokenRequest(entity_alias="Me"), role) == "me"
+    assert validate_entity_alias(TokenRequest(entity_alias="web-1"), role) == "web-1"
     with pytest.raises(BadRequest, match="only allowed in combination with token role"):
-        require_alias(TokenRequest(entity_alias="me"), None)
+        validate_entity_alias(TokenRequest(entity_alias="me"), None)
     with pytest.raises(BadRequest, match="invalid 'entity_alias' value"):
-        require_alias(TokenRequest(entity_alias="other"), role)
+        validate_entity_alias(TokenRequest(entity_alias="other"), role)
 
 
 @pytest.mark.parametrize(
@@ -345,7 +345,7 @@ def test_periodic_root_token_expires_and_keeps_the_bound_cidrs_of_its_parent():
 @pytest.mark.parametrize("aliases", [(), ("m",), ("me2",)])
 def test_entity_alias_is_rejected_unless_the_role_lists_its_whole_name(aliases):
     with pytest.raises(BadRequest, match="invalid 'entity_alias' value"):
-        require_alias(TokenRequest(entity_alias="me"), TokenRole(name="r", allowed_entity_aliases=aliases))
+        validate_entity_alias(TokenRequest(entity_alias="me"), TokenRole(name="r", allowed_entity_aliases=aliases))
 
 
 def test_custom_id_is_rejected_in_a_namespace_even_with_sudo():

@@ -9,7 +9,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.tokens.ttl import (
     RequestedTTL,
     TTLLimits,
-    compute_remaining,
+    compute_remaining_ttl,
     compute_ttl,
     format_short_duration,
     min_positive,
@@ -143,6 +143,6 @@ def test_min_positive_ignores_zeros():
 
 
 def test_remaining_ttl_is_whole_seconds_and_never_negative():
-    assert compute_remaining(110.0, 100.2) == 10
-    assert compute_remaining(100.0, 110.0) == 0
-    assert compute_remaining(0.0, 110.0) == 0
+    assert compute_remaining_ttl(110.0, 100.2) == 10
+    assert compute_remaining_ttl(100.0, 110.0) == 0
+    assert compute_remaining_ttl(0.0, 110.0) == 0

@@ -15,10 +15,10 @@ from strongroom_node.workers.channel import Channel, create_socket_pair
 from strongroom_node.workers.messages import (
     StartupSettings,
     WorkerSettings,
+    build_worker_config,
     decode_connection,
     deserialize_listener,
     encode_connection,
-    serialize_core_config,
     serialize_listener,
 )
 
@@ -41,7 +41,7 @@ def test_startup_settings_round_trip_without_secrets() -> None:
     settings = StartupSettings(
         b"key",
         "/store",
-        serialize_core_config(core),
+        build_worker_config(core),
         WorkerSettings([serialize_listener(s) for s in (proxied, ListenerSettings())], 20),
         True,
     )

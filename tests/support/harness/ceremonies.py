@@ -34,7 +34,7 @@ class CeremonyHarness:
             create_root_token=self._make_root_token,
             on_unsealed=self._on_unsealed,
             on_sealing=self._on_sealing,
-            discard_root_token=self._discard,
+            revoke_root_token=self._discard,
             get_node_info=lambda: NodeInfo("1.15.2", "2023-11-06T11:33:28Z", "inmem", "vault-cluster-1", "id-1"),
             old_seal=old,
             peers=lambda: self.peers,

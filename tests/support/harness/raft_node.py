@@ -42,7 +42,7 @@ class RaftNode:
         return self.core.cluster
 
     async def init(self) -> None:
-        if self.core.seal_manager.has_recovery_keys:
+        if self.core.seal_manager.uses_auto_unseal:
             init_response = await self.core.seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
             self.token = init_response["root_token"]
             return

@@ -95,4 +95,4 @@ async def move_entry(connection: Connection, dn: str, new_dn: str) -> None:
         encode_boolean(True),
         encode_element(0x80, parent),
     )
-    await connection._send_and_confirm(request, 0x6D)
+    await connection._send_and_check_result(request, 0x6D)

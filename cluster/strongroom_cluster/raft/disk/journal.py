@@ -98,7 +98,7 @@ class RaftJournal:
         self._term, self._vote = vote_store.load()
         self._entries: list[LogEntry] = []
         self._bytes = 0
-        self._members: list[tuple[int, bytes]] = []
+        self._member_entries: list[tuple[int, bytes]] = []
         # Unapplied restore entries: their index and stage ID.
         self.restores: list[tuple[int, bytes]] = []
         self._steps: list[LogEntry | int] = []
@@ -130,7 +130,7 @@ class RaftJournal:
             self.evict_before_restore(applied[-1])
 
     def _assume_vote_cast(self, term: int) -> None:
-        """Treat the vote in `term` as already cast if the vote file is older than a term that this node has been in."""
+        """Assume that this node has voted in `term`, which it has been in, if the vote file has an older term."""
         if self._term < term:
             self.setCurrentTerm(term, _UNKNOWN_VOTE)
 
@@ -190,15 +190,15 @@ class RaftJournal:
     @property
     def latest_members(self) -> tuple[int, bytes] | None:
         """Return the index and encoding of the latest configuration, or None if the in-memory log has none."""
-        return self._members[-1] if self._members else None
+        return self._member_entries[-1] if self._member_entries else None
 
     @property
     def members_index(self) -> int:
         """Return the index of the latest configuration in the log, or 0 if there is none."""
-        return self._members[-1][0] if self._members else 0
+        return self._member_entries[-1][0] if self._member_entries else 0
 
     def trim(self, applied_index: int) -> None:
-        """Evict applied entries that no follower should need from memory."""
+        """Evict old applied entries from memory, but retain the trailing entries for lagging followers."""
         if len(self._entries) < 2 * self._trailing_entries and self._bytes < 2 * TRAILING_BYTES:
             return
         position, size = 0, self._bytes
@@ -211,7 +211,7 @@ class RaftJournal:
     def evict_before_restore(self, index: int) -> None:
         """Evict the entries before an applied restore.
 
-        They lead to a different state, so followers must not get them.
+        Those entries belong to the replaced state, so they must not be sent to followers.
         """
         self.restores = [pair for pair in self.restores if pair[0] > index]
         self.deleteEntriesTo(index - self.base_index)
@@ -226,7 +226,7 @@ class RaftJournal:
         self._entries = [(bytes([KIND_NOOP]), index, term)]
         self.ack_watermark.restart(self.end)
         self._bytes = 0
-        self._members.clear()
+        self._member_entries.clear()
         self.restores.clear()
         self.commit_index = self.durable_index = index
 
@@ -304,7 +304,7 @@ class RaftJournal:
         self._entries.append(entry)
         self._bytes += len(entry[0])
         if entry[0][0] == KIND_MEMBERS:
-            self._members.append((entry[1], entry[0][1:]))
+            self._member_entries.append((entry[1], entry[0][1:]))
         elif entry[0][0] == KIND_RESTORE:
             self.restores.append((entry[1], entry[0][1:]))
 
@@ -325,8 +325,8 @@ class RaftJournal:
             raise LogDiverged(f"a leader tried to overwrite entry {index}; the commit index is {self.commit_index}")
         self._bytes -= sum(len(entry[0]) for entry in self._entries[entryFrom:])
         del self._entries[entryFrom:]
-        while self._members and self._members[-1][0] >= index:
-            self._members.pop()
+        while self._member_entries and self._member_entries[-1][0] >= index:
+            self._member_entries.pop()
         while self.restores and self.restores[-1][0] >= index:
             self.restores.pop()
         self.durable_index = min(self.durable_index, index - 1)
@@ -339,8 +339,8 @@ class RaftJournal:
         """Evict the oldest entries from memory. The checkpointer compacts the files."""
         self._bytes -= sum(len(entry[0]) for entry in self._entries[:entryTo])
         del self._entries[:entryTo]
-        retained = [pair for pair in self._members if pair[0] <= self.commit_index][-1:]
-        self._members = retained + [pair for pair in self._members if pair[0] > self.commit_index]
+        retained = [pair for pair in self._member_entries if pair[0] <= self.commit_index][-1:]
+        self._member_entries = retained + [pair for pair in self._member_entries if pair[0] > self.commit_index]
 
     def clear(self) -> None:
         """Raise LogDiverged: only a snapshot may replace the log, through `restart_at`."""

@@ -6,8 +6,8 @@ members follows: the most up-to-date log wins and is committed in full. No ackno
 lost, however much their log tails differ. (Treating each local log as committed would make survivors diverge
 permanently.)
 
-A file next to the log keeps the new configuration in effect from startup until the log holds one of a newer generation
-than the replaced one. Each recovery increases the generation. The first leader appends the configuration to the log.
+Each recovery increases the configuration's generation. The new configuration is saved in `RECOVERY_FILE`, and the first
+leader appends it to the log. The file overrides the log until the log's generation is above the replaced one.
 """
 
 import json
@@ -42,7 +42,7 @@ RECOVERY_FILE: Final = "rescue"
 PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
 _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
-_KEYS: Final = frozenset({"id", "address", "non_voter"})
+_PEER_KEYS: Final = frozenset({"id", "address", "non_voter"})
 
 
 class QuorumRecoveryRejected(ClusterError):
@@ -101,7 +101,7 @@ def parse_peers_file(path: Path, node_id: str) -> Members:
 def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
     """Return an entry's node ID, its address and whether it is a voter. Raises QuorumRecoveryRejected."""
     match peer:
-        case dict() if unknown := sorted(peer.keys() - _KEYS):
+        case dict() if unknown := sorted(peer.keys() - _PEER_KEYS):
             raise QuorumRecoveryRejected(
                 f"{path}: entry {number} has the unknown key {json.dumps(unknown[0][:64])};"
                 ' the keys are "id", "address" and "non_voter"'

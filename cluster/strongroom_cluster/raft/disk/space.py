@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
 
-# Several times what can be in flight: two commands, a window of entries and a journal segment.
+# The free space below which a leader rejects commands. It is several times what can be in flight: two commands, a
+# window of entries and a journal segment.
 RESERVE_BYTES: Final = 64 << 20
 # On a small disk the full reserve would leave no usable space. A fifth still holds a segment and in-flight data.
 _RESERVE_DIVISOR: Final = 5
@@ -22,7 +23,8 @@ _RESERVE_DIVISOR: Final = 5
 _MARGIN_DIVISOR: Final = 4
 _MARGIN_BYTES_MAX: Final = 16 << 20
 
-# Short enough for an operator who has just freed space, and long enough to cost nothing.
+# Interval of write retries and free space checks: short enough for an operator who has just freed space, and long
+# enough to cost nothing.
 RETRY_SECONDS: Final = 1.0
 
 # Delay before retrying a failed leadership transfer, because each attempt interrupts the active node.

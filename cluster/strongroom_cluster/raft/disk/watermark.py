@@ -136,8 +136,8 @@ class AckWatermark:
 class FileWatermark:
     """A watermark file with two records of CRC-32 (4) | format (4) | term (8) | index (8).
 
-    Records are written in place and normally not synced; a truncation is an exception. A disk that falsely reports
-    journal syncs would do the same here, and the kernel flushes the records within half a minute.
+    Records are written in place and normally not synced; a truncation is an exception. A sync would not help: a disk
+    that ignores the journal's syncs would ignore it too. The kernel flushes the records within half a minute.
     """
 
     def __init__(self, path: Path) -> None:

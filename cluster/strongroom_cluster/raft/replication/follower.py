@@ -14,7 +14,7 @@ from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
 class FollowerReplication:
-    """The follower role. `verified` is a term and the index up to which this log matches that term's leader."""
+    """The follower role. `last_match` is (term, index): this log matches that term's leader up to that index."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class FollowerReplication:
         self._restore_coordinator = restore_coordinator
         self._reads = reads
         self._deferred_ack = deferred_ack
-        self.verified = (0, 0)
+        self.last_match = (0, 0)
 
     def accept_leader(self, peer: str, term: int, round_number: int) -> bool:
         """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
@@ -63,12 +63,12 @@ class FollowerReplication:
             message = structs.replace(message, entries=())
         is_strict = context.corrections.truncates_conflicts_only
         match = match_entries(context.journal, message, truncates_conflicts_only=is_strict)
-        if match.verified is None:
+        if match.match_index is None:
             # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
             raft.handle_append_entries(peer, message.term)
             self._send_ack(peer, match.resend_index, message.round, is_success=False)
             return
-        commit = min(message.commit, match.verified)
+        commit = min(message.commit, match.match_index)
         if match.truncates:
             first, last = match.previous_index + 1, context.journal.last_index
             context.events.log(RaftEvent.CONFLICT, peer=peer, term=message.term, first=first, last=last)
@@ -78,40 +78,40 @@ class FollowerReplication:
         else:
             raft.handle_append_entries(peer, message.term, commit)
         self._configuration.adopt_latest()
-        self._acknowledge_append(peer, match.verified, message)
+        self._acknowledge_append(peer, match.match_index, message)
 
     def on_heartbeat(self, peer: str, message: wire.AppendEntries) -> bool:
         """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""
         raft = self._raft
         if message.term != raft.term or raft.leader != peer or message.commit > raft.commit_index:
             return False
-        if self.verified != (message.term, message.previous_index):
+        if self.last_match != (message.term, message.previous_index):
             return False
         self._elections.record_leader_contact()
         raft.postpone_election()
         self._send_ack(peer, min(message.previous_index, self._context.journal.durable_index) + 1, message.round)
         return True
 
-    def _acknowledge_append(self, peer: str, verified: int, message: wire.AppendEntries) -> None:
-        """Acknowledge a heartbeat immediately with the durable index, and entries once they are durable."""
+    def _acknowledge_append(self, peer: str, match_index: int, message: wire.AppendEntries) -> None:
+        """Acknowledge entries once they are durable. Acknowledge a heartbeat immediately, up to the durable index."""
         term = self._raft.term
-        self.verified = max(self.verified, (term, verified))
+        self.last_match = max(self.last_match, (term, match_index))
         durable = self._context.journal.durable_index
-        if verified <= durable or not message.entries:
-            self._send_ack(peer, min(verified, durable) + 1, message.round)
+        if match_index <= durable or not message.entries:
+            self._send_ack(peer, min(match_index, durable) + 1, message.round)
         else:
-            self._deferred_ack.defer(peer, term, verified, message.round)
+            self._deferred_ack.defer(peer, term, match_index, message.round)
 
     def send_deferred_ack(self) -> None:
         """Send the deferred acknowledgment after a journal sync."""
         if self._deferred_ack.pending is None:
             return
-        peer, term, verified, round_number = self._deferred_ack.pending
+        peer, term, match_index, round_number = self._deferred_ack.pending
         durable = self._context.journal.durable_index
-        if term != self._raft.term or verified <= durable:
+        if term != self._raft.term or match_index <= durable:
             self._deferred_ack.drop()
         if term == self._raft.term:
-            self._send_ack(peer, min(verified, durable) + 1, round_number)
+            self._send_ack(peer, min(match_index, durable) + 1, round_number)
 
     def _send_ack(self, peer: str, next_index: int, round_number: int, *, is_success: bool = True) -> None:
         """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""

@@ -93,7 +93,7 @@ class LeaderReplication:
                 return
 
     def _send_more_entries(self, peer: str, progress: FollowerProgress) -> None:
-        """Send more entries after a response, but no heartbeat: each would trigger another response, without end."""
+        """Send more entries after a response, but no heartbeat: heartbeats and responses would loop forever."""
         journal = self._context.journal
         has_more = journal.base_index < progress.next_index <= journal.last_index
         may_send = progress.may_send and self._configuration.may_send(peer)

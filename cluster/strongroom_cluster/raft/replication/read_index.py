@@ -15,7 +15,7 @@ from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.replication.read_queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
-# The largest number of voters of which the leader and one follower are a majority.
+# The largest number of voters for which the leader and one follower form a quorum.
 _TWO_NODE_QUORUM_VOTERS_MAX: Final = 3
 
 
@@ -28,17 +28,17 @@ class ReadIndexProtocol:
         raft: SyncObjRaft,
         configuration: ClusterConfiguration,
         *,
-        followers: LeaderReplication,
-        follower: FollowerReplication,
+        leader_replication: LeaderReplication,
+        follower_replication: FollowerReplication,
         follower_reads: FollowerReads,
         wake: Callable[[], None],
     ) -> None:
         self._context = context
         self._raft = raft
         self._configuration = configuration
-        self._followers = followers
-        self._follower = follower
-        self._leader_reads = followers.reads  # reads waiting for a heartbeat round
+        self._leader_replication = leader_replication
+        self._follower_replication = follower_replication
+        self._leader_reads = leader_replication.reads  # reads waiting for a heartbeat round
         self._follower_reads = follower_reads  # reads waiting for the leader's response
         self._wake = wake
 
@@ -58,7 +58,7 @@ class ReadIndexProtocol:
     def send_requests(self, current_time: float) -> None:
         """Send the messages that pending reads need, unless a request is already in flight."""
         if not self._raft.is_leader:
-            self._request_read_index(current_time)
+            self._send_read_request(current_time)
         elif (
             self._leader_reads.needs_round
             and not self._leader_reads.is_round_in_flight
@@ -66,7 +66,7 @@ class ReadIndexProtocol:
         ):
             self._confirm_leadership(current_time)
 
-    def fail_stale_role_reads(self) -> None:
+    def fail_reads_of_previous_role(self) -> None:
         """Fail the reads that were queued for this node's previous role."""
         if self._raft.is_leader:
             self._follower_reads.fail_all()
@@ -100,16 +100,16 @@ class ReadIndexProtocol:
         if len(targets) < acks_needed:
             self._raft.send_entries()
             return
-        self._followers.begin_round()
+        self._leader_replication.begin_round()
         for _, name in targets:
-            self._followers.send_entries(name, progress[name])
+            self._leader_replication.send_entries(name, progress[name])
 
-    def _request_read_index(self, current_time: float) -> None:
+    def _send_read_request(self, current_time: float) -> None:
         """Request a read index from the leader if any read is waiting for one."""
         leader = self._raft.leader
         if self._follower_reads.is_idle or leader is None or leader == self._context.name:
             return
-        number = self._follower_reads.next_request_number(current_time, self._context.timings.election_seconds_min)
+        number = self._follower_reads.start_request_if_due(current_time, self._context.timings.election_seconds_min)
         if number:
             self._context.network.send(leader, wire.ReadRequest(self._raft.term, number))
 
@@ -126,9 +126,9 @@ class ReadIndexProtocol:
             case wire.ReadReply(term, number, index):
                 self._on_reply(term, number, index)
             case wire.AppendEntries(entries=()):
-                return self._follower.on_heartbeat(peer, message)
+                return self._follower_replication.on_heartbeat(peer, message)
             case wire.AppendResponse():
-                return self._followers.on_heartbeat_ack(peer, message)
+                return self._leader_replication.on_heartbeat_ack(peer, message)
             case _:
                 return False
         return True
@@ -154,8 +154,9 @@ class ReadIndexProtocol:
 
     def _on_reply(self, term: int, number: int, index: int) -> None:
         """Handle the leader's read index. It also advances the commit index, without waiting for AppendEntries."""
-        raft, verified = self._raft, self._follower.verified
-        if term == verified[0] == raft.term and raft.commit_index < index <= verified[1]:
+        raft = self._raft
+        match_term, match_index = self._follower_replication.last_match
+        if term == match_term == raft.term and raft.commit_index < index <= match_index:
             raft.advance_commit_index(index)
             self._wake()
         self._follower_reads.on_read_reply(number, index)

@@ -26,7 +26,7 @@ class LeaderReads:
     """The reads pending on the leader, in order of arrival."""
 
     _queue: deque[_PendingRead] = field(default_factory=deque)
-    _unsent: int = 0
+    _unsent: int = 0  # number of reads at the end of the queue that have no round yet
 
     @property
     def needs_round(self) -> bool:
@@ -97,8 +97,8 @@ class FollowerReads:
         """Queue a read."""
         self._unsent.append(_PendingRead(callback, deadline))
 
-    def next_request_number(self, now: float, timeout_seconds: float) -> int:
-        """Return the number of a request to send now, or 0 if none is due. Retry after `timeout_seconds`."""
+    def start_request_if_due(self, now: float, timeout_seconds: float) -> int:
+        """Start a request, to be retried after `timeout_seconds`, and return its number. Return 0 if none is due."""
         if self._in_flight and now >= self._request_deadline:
             self._unsent = self._in_flight + self._unsent
             self._in_flight = []

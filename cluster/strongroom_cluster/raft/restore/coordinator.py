@@ -4,7 +4,7 @@ A restored state is too large for a log entry. Installing it as the leader's sna
 majority has it: if that leader crashed, it would hold an uncommitted state and would have discarded acknowledged
 entries. So the leader first sends the state to its peers, which *stage* it next to their store. Once a majority has
 staged it, the leader appends a restore entry, which commits like any other. A node accepts that entry only if it has
-the staged state, so every node that must apply the entry can.
+the staged state, so every node that has the entry can apply it.
 
 Until then the cluster operates normally. A staged state that goes unused is deleted.
 """
@@ -61,7 +61,7 @@ class RestoreHost(Protocol):
         """Return whether entries may be appended now."""
         ...
 
-    def append(self, data: bytes, on_settled: ProposalCallback) -> int:
+    def append(self, data: bytes, on_resolved: ProposalCallback) -> int:
         """Append an entry and return its index."""
         ...
 
@@ -71,7 +71,7 @@ class _RestoreRequest(NamedTuple):
 
     stage: bytes
     term: int
-    on_settled: ProposalCallback
+    on_resolved: ProposalCallback
     on_appended: Callable[[int], None]
     on_failed: Callable[[str], None]
 
@@ -90,7 +90,7 @@ class _IncomingState:
     term: int
     writer: StageWriter
     offset: int = 0  # bytes received
-    stored: int = 0
+    stored: int = 0  # bytes written to disk
     is_finishing: bool = False
 
 
@@ -106,8 +106,8 @@ class RestoreCoordinator:
         self._stages = context.machine.stages
         self._node = node
         self._request: _RestoreRequest | None = None
-        self._progress_at = 0.0  # when a node last made progress
-        self._majority_since: float | None = None
+        self._last_progress_at = 0.0  # when a node last made progress
+        self._majority_since: float | None = None  # when a majority had staged the state
         self._outgoing: dict[str, _OutgoingState] = {}
         self._stages_by_peer: dict[str, set[bytes]] = {}
         self._rejected_at: dict[str, float] = {}
@@ -124,14 +124,14 @@ class RestoreCoordinator:
     def begin(
         self,
         stage: bytes,
-        on_settled: ProposalCallback,
+        on_resolved: ProposalCallback,
         on_appended: Callable[[int], None],
         on_failed: Callable[[str], None],
     ) -> None:
         """Start restoring a staged state. Raises ProposalRejected.
 
         On failure, `on_failed` is called with the reason and the state stays unchanged. Otherwise `on_appended` is
-        called with the entry's index, and `on_settled` once the outcome is known.
+        called with the entry's index, and `on_resolved` once the outcome is known.
         """
         if not self._node.may_propose:
             raise ProposalRejected("this node is not the leader")
@@ -139,8 +139,8 @@ class RestoreCoordinator:
             raise ProposalRejected("another snapshot is being restored")
         if not self._stages.has(stage):
             raise ProposalRejected("no snapshot is staged under this ID")
-        self._request = _RestoreRequest(stage, self._raft.term, on_settled, on_appended, on_failed)
-        self._progress_at = self._stage_activity_at = now()
+        self._request = _RestoreRequest(stage, self._raft.term, on_resolved, on_appended, on_failed)
+        self._last_progress_at = self._stage_activity_at = now()
         self._majority_since = None
         self._rejected_at.clear()
         self._node.wake()
@@ -201,12 +201,12 @@ class RestoreCoordinator:
             _log.info(
                 "committing the snapshot restore", node=self._context.name, holders=",".join(sorted(staged_voters))
             )
-            request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage, request.on_settled))
+            request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage, request.on_resolved))
         elif len(voters - set(self._rejected_at)) < quorum:
             self.abort(
                 f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._rejected_at))}"
             )
-        elif current_time - self._progress_at > IDLE_TIMEOUT_SECONDS:
+        elif current_time - self._last_progress_at > IDLE_TIMEOUT_SECONDS:
             self.abort(
                 f"timed out staging the snapshot on a quorum; missing on {', '.join(sorted(voters - staged_voters))}"
             )
@@ -228,7 +228,7 @@ class RestoreCoordinator:
         if self._incoming is not None and self._incoming.peer == peer:
             self._drop_incoming()  # the sender also starts over
 
-    def before_apply(self) -> None:
+    def stop_all_transfers(self) -> None:
         """Stop sending both staged states and snapshots, because a staged state is about to replace the store."""
         for peer in list(self._outgoing):
             self._stop_sending(peer)
@@ -297,7 +297,7 @@ class RestoreCoordinator:
             self._node.wake()
             return
         if message.is_complete:
-            self._progress_at = now()
+            self._last_progress_at = now()
             self._rejected_at.pop(peer, None)
             self._stages_by_peer.setdefault(peer, set()).add(message.stage)
             self._stop_sending(peer)
@@ -311,7 +311,7 @@ class RestoreCoordinator:
         if outgoing is not None and outgoing.stage == message.stage:
             outgoing.rounds_without_response = 0
             if outgoing.snapshot.acknowledge(message.offset):
-                self._progress_at = now()
+                self._last_progress_at = now()
                 self._send_parts(peer, outgoing, message.round)
 
     def _stop_sending(self, peer: str) -> None:

@@ -3,8 +3,8 @@
 The slow work runs beforehand on a thread, next to the store. The snapshot is received, verified, synced and copied (a
 store and its checkpoint must not share a file), and an empty journal is created. The installation on the event loop is
 then a few renames: write an intent file, turn the snapshot into a checkpoint, replace the live store and the journal,
-and delete the intent. A crash before the intent leaves the old store. After it, the next start completes the
-installation.
+and delete the intent. A crash before the intent is written leaves the old store. After a later crash, the next start
+completes the installation.
 """
 
 import asyncio
@@ -59,8 +59,8 @@ class RaftFileJournal(FileJournal):
         self._intent.unlink()
         sync_directory(self._intent.parent)
 
-    def reset_if_behind(self, store: LMDBBackend, index: int) -> None:
-        """Reset the journal at startup if it ends before `index`, which the store has already applied.
+    def reset_to_applied_index(self, store: LMDBBackend, index: int) -> None:
+        """Reset the journal to the store's applied `index`. Call at startup if the journal ends before that index.
 
         The checkpoint is created first, so that the next start can repeat this after a crash.
         """

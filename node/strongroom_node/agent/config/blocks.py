@@ -20,7 +20,7 @@ def drop_items(body: ObjectValue, names: Collection[str] = ()) -> ObjectValue:
 
 
 def list_blocks(parent: ObjectValue, name: str, labels: int = 0) -> list[Block]:
-    """List the blocks called `name`. Raises HCLError."""
+    """List the blocks called `name`. `labels` is the number of labels that such a block takes. Raises HCLError."""
     return [block._replace(body=drop_items(block.body)) for block in iter_stanzas(drop_items(parent), name, labels)]
 
 
@@ -33,10 +33,10 @@ def find_block(parent: ObjectValue, name: str, labels: int = 0) -> Block | None:
 
 
 def decode_fields(
-    kind: type[Any], body: ObjectValue, report: NoticeCollector, nested_blocks: Collection[str] = ()
+    config_type: type[Any], body: ObjectValue, report: NoticeCollector, nested_blocks: Collection[str] = ()
 ) -> dict[str, Any]:
-    """Decode the settings that the dataclass `kind` declares. An unknown key causes a warning."""
-    return decode_block(collect_readers(kind), body, report, nested_blocks)
+    """Decode the settings that the dataclass `config_type` declares. An unknown key causes a warning."""
+    return decode_block(collect_readers(config_type), body, report, nested_blocks)
 
 
 def decode_strictly(

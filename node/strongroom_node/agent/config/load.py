@@ -25,7 +25,7 @@ _REPEATED_BLOCKS: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
     "listener": ("listeners", 1, connections.decode_agent_listener),
 }
 """Blocks that accumulate across files, with their field, number of labels and decoder."""
-_AGENT_ONLY: Final = frozenset({"template", "env_template", "template_config", "exec"})
+_AGENT_ONLY_BLOCKS: Final = frozenset({"template", "env_template", "template_config", "exec"})
 _IGNORED_SETTINGS: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
 """Settings that Vault's agent shares with its server and does not use."""
 
@@ -63,7 +63,7 @@ class _Merger:
         self._locations: dict[str, SourceLocation] = {}
         self._notices: list[ConfigNotice] = []
         self._api_proxy_names: set[str] = set()
-        """The settings that the `api_proxy` block names, even with their default value."""
+        """The names of the settings written in the `api_proxy` block, including those set to their default."""
         self.errors: list[str] = []
         self._single_block_decoders: dict[str, _Decoder] = {
             "vault": connections.decode_vault,
@@ -77,7 +77,7 @@ class _Merger:
 
     def add_source(self, source: ConfigSource) -> None:
         report = NoticeCollector(source.name)
-        ignored = _IGNORED_SETTINGS | _AGENT_ONLY if self._program == "proxy" else _IGNORED_SETTINGS
+        ignored = _IGNORED_SETTINGS | _AGENT_ONLY_BLOCKS if self._program == "proxy" else _IGNORED_SETTINGS
         for item in source.tree.items:
             if item.name.lower() in ignored:
                 report.warn(f"{item.name} has no effect in the {self._program}", item.position)

@@ -20,7 +20,7 @@ SINK_MODE: Final = 0o640
 SERVICE_ACCOUNT_TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 _UNKNOWN_LOCATION: Final = SourceLocation("the configuration")
-"""Locations are excluded from comparison, so that a reload leaves a block alone if it only moved."""
+"""The default location. Locations are excluded from comparison, so that a reload ignores a block that only moved."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

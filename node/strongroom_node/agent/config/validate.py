@@ -8,7 +8,10 @@ from strongroom_node.config.report import SourceLocation
 
 
 def find_errors(config: AgentConfig, locations: Mapping[str, SourceLocation]) -> list[str]:
-    """Return a message for each violated rule. `locations` has the location of each top-level block."""
+    """Return a message for each violated rule. `locations` has the location of each top-level block.
+
+    A rule is a tuple: a value that is true if the rule is violated, the name of the block, and the message.
+    """
     rules = (*_list_proxy_rules(config), *_list_auth_rules(config), *_list_exec_rules(config))
     errors = [
         f"{locations[block]}: {reason}" if block in locations else reason

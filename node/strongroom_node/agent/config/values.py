@@ -59,7 +59,7 @@ def warn_about_file_mode(body: ObjectValue, name: str, report: NoticeCollector) 
 
 
 def _is_plausible_mode(mode: int) -> bool:
-    """Return whether the owner can read, each class has at most the rights of the previous, and writers can read."""
+    """Return whether the owner can read, rights never grow from owner to group to others, and writers can read."""
     owner, group, other = classes = (mode >> 6, mode >> 3 & 7, mode & 7)
     return 4 <= owner <= 7 and not (group & ~owner or other & ~group) and all(bits & 6 != 2 for bits in classes)
 

@@ -34,7 +34,7 @@ _STREAMED_ROUTES: Final = frozenset(
         ("GET", "/v1/sys/storage/raft/snapshot"),
     }
 )
-"""These responses are endless or large, and hold no token. All others are read completely and then redacted."""
+"""Routes whose responses are endless or large, and hold no token. Other responses are buffered and then redacted."""
 
 _SUBSCRIBE_INFIX: Final = "/sys/events/subscribe/"
 

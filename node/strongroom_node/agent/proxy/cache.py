@@ -15,7 +15,7 @@ Send = Callable[[ProxyRequest], Awaitable[Response]]
 
 
 class ResponseCache:
-    """Both caches, either of which may be disabled."""
+    """Combines the lease cache and the static secret cache, either of which may be disabled."""
 
     def __init__(self, leases: LeaseCache | None, static_secrets: StaticSecretCache | None) -> None:
         self._leases, self._static_secrets = leases, static_secrets
@@ -73,7 +73,7 @@ class ResponseCache:
             raise
         if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
             self._invalidate(request)
-        # A hit in another proxy behind this one is a miss here.
+        # An upstream proxy may report a hit, but the request missed this proxy's cache.
         return set_headers(response, {"X-Cache": "MISS"}) if response.get_header("X-Cache") else response
 
     def _invalidate(self, request: ProxyRequest) -> None:

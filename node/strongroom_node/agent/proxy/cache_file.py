@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from strongroom_node.agent.proxy.lease_record import LeaseRecord
 
 FILE_BYTES_MAX: Final = 64 << 20
-"""Four times the size limit of the lease cache, for the records' other fields and the templates' leases."""
+"""The file's size limit: four times the lease cache's, which counts neither record metadata nor template leases."""
 
 _HEADER: Final = b"strongroom cache 1\n"
 _KEY_BYTES: Final = 32

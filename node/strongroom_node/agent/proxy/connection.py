@@ -19,7 +19,7 @@ HEAD_BYTES_MAX: Final = 80 << 10
 """The server's limit on the request line and headers together."""
 
 WRITE_TIMEOUT_SECONDS: Final = 60.0
-"""Applies to each write if `http_write_timeout` is 0, so that a stalled client cannot hold a connection forever."""
+"""The timeout of each write if `http_write_timeout` is 0, so that a stalled client cannot hold a connection forever."""
 
 LINGER_SECONDS: Final = 1.0
 """How long to discard the rest of a rejected request. Closing at once would reset the connection and lose the error."""

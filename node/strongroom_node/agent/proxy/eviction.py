@@ -26,7 +26,7 @@ class Eviction:
     kind: EvictionKind
     value: str = field(default="", repr=False)
     namespace: str = ""
-    """Only for `request_path`."""
+    """The namespace of the requests to evict. Only the kind `request_path` uses it."""
     orphan_children: bool = False
     """Whether the child tokens of a token stay valid, as after `revoke-orphan`."""
 

@@ -21,7 +21,7 @@ from strongroom_node.agent.proxy.watchers import TokenWatchers, log_retry
 
 ENTRIES_MAX: Final = 4096
 BYTES_MAX: Final = 16 << 20
-"""Both keep a full cache within a sidecar's 128 MiB. Further responses are forwarded, but not cached or renewed."""
+"""The two limits keep the cache within a sidecar's 128 MiB. Further responses are forwarded, not cached or renewed."""
 
 _log: Final = structlog.get_logger("agent.cache")
 
@@ -72,7 +72,7 @@ class LeaseCache:
         self._auto_auth_token = ""
         self._bytes = 0
         self._is_full = False
-        self._evictions_in_flight: dict[object, list[Eviction]] = {}
+        self._evictions_by_request: dict[object, list[Eviction]] = {}
         """For each request in flight, the evictions since it was sent."""
 
     def list_records(self) -> list[LeaseRecord]:
@@ -110,11 +110,11 @@ class LeaseCache:
     async def fetch(self, key: str, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
         """Forward a request, and cache the response if it issues a renewable token or lease."""
         handle, started_at = object(), self._clock.time()
-        evictions = self._evictions_in_flight[handle] = []
+        evictions = self._evictions_by_request[handle] = []
         try:
             response = await forward()
         finally:
-            del self._evictions_in_flight[handle]
+            del self._evictions_by_request[handle]
         if response.status == 403 and request.token in self._tokens:
             # Otherwise the client's next login would return the revoked token again.
             await self._watchers.check_token(request.token, request.namespace)
@@ -129,7 +129,7 @@ class LeaseCache:
 
     def evict(self, eviction: Eviction) -> None:
         """Evict the selected records and stop renewing them. Nothing is revoked."""
-        for evictions in self._evictions_in_flight.values():
+        for evictions in self._evictions_by_request.values():
             evictions.append(eviction)
         records = [record for record in self.list_records() if record.matches(eviction)]
         if eviction.kind == "token" and eviction.value:

@@ -12,7 +12,7 @@ from strongroom_node.agent.proxy.messages import ProxyRequest
 _UNCACHEABLE_PATHS: Final = re.compile(
     r"/(auth/token/renew(-self|-accessor)?|sys/(leases/)?renew|sys/wrapping|sys/mfa)(/|$)"
 )
-"""Renewals create nothing. Unwrapping and MFA validation succeed only once, which a cache would undo."""
+"""The paths of renewals, which create nothing, and of unwrapping and MFA validation, which must succeed only once."""
 
 
 @dataclass(slots=True, kw_only=True, repr=False)
@@ -25,16 +25,16 @@ class LeaseRecord:
     headers: tuple[tuple[str, str], ...]
     body: bytes
     owner: str
-    """The token whose revocation also revokes this one: the lease's token, or the parent. Empty for an orphan."""
+    """The token that holds `lease_id`, or the parent of `token`; its revocation cascades. Empty for an orphan."""
     lease_id: str = ""
     token: str = ""
     accessor: str = ""
     ttl_seconds: float
     cached_at: float
     renewed_at: float
-    """Both times are Unix times."""
+    """A Unix time, like `cached_at`."""
     creator: str = ""
-    """The token that created this token. It may get the response again only while it is valid, even for an orphan."""
+    """The token that created `token`. The response is served only while the creator is valid, even for an orphan."""
 
     def withdraw(self) -> None:
         """Change the cache key to one that no request matches: the token is still renewed, but no longer served."""

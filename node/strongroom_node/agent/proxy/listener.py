@@ -19,7 +19,7 @@ from strongroom_node.http.settings import ListenerSettings, TLSSettings
 from strongroom_node.telemetry.log_format import format_exception
 
 CONNECTIONS_MAX: Final = 384
-"""Each may need a second descriptor for the server, and both must fit the common limit of 1,024 open files."""
+"""The limit on client connections. Each may need an upstream connection too, within the usual 1,024 open files."""
 
 HANDSHAKE_TIMEOUT_SECONDS: Final = 10.0
 
@@ -60,10 +60,10 @@ class Listener:
     def reload_tls(self) -> None:
         """Read the certificate files again. Raises AgentFailed and keeps the previous certificates."""
         if self._tls is not None:
-            from strongroom_node.http.server.tls import load_certificates  # noqa: PLC0415
+            from strongroom_node.http.server.tls import reload_certificates  # noqa: PLC0415
 
             with self._translate_errors():
-                load_certificates(self._tls, _build_tls_settings(self._config))
+                reload_certificates(self._tls, _build_tls_settings(self._config))
 
     def _accept(self, tasks: asyncio.TaskGroup, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         was_full, self._is_full = self._is_full, len(self._connections) >= CONNECTIONS_MAX

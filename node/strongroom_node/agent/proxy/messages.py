@@ -67,7 +67,7 @@ class ProxyRequest:
 
     @property
     def is_read(self) -> bool:
-        """Whether the method is one that may be repeated."""
+        """Whether the HTTP method is read-only, so that the request is safe to retry."""
         return self.method in _READ_METHODS
 
     @property
@@ -104,7 +104,7 @@ class ProxyRequest:
     def compute_key(self, ignored_headers: Collection[str] = ()) -> str:
         """Return the cache key, which covers the method, target, body and headers, and therefore the token.
 
-        An unknown header counts, because the server may authorize by it: `X-Forwarded-For`, or a client certificate.
+        Unknown headers are included, as the server may authorize by them: `X-Forwarded-For`, or a client certificate.
         """
         pairs = [(name.lower(), value) for name, value in self.headers]
         pairs = [pair for pair in pairs if pair[0] not in _VOLATILE_HEADERS and pair[0] not in ignored_headers]

@@ -35,7 +35,7 @@ from strongroom_node.agent.template import Dependency, SecretRead, SecretWrite, 
 
 FILE_NAME: Final = "strongroom-cache.db"
 WRITE_INTERVAL_SECONDS: Final = 1.0
-"""Each write replaces the whole file, so a burst of changes is written once."""
+"""The minimum time between two writes. Each replaces the whole file, so a burst of changes is written once."""
 
 _FILE_OPTIONS: Final = FileOptions(mode=0o600)
 
@@ -59,7 +59,7 @@ class PersistentCache:
         except OSError as error:
             raise AgentFailed(f"persist: cannot read service_account_token_file: {describe_error(error)}") from None
         self._contents = self._import_file()
-        self._login = _parse_body(self._contents.login)
+        self._login = _decode_envelope(self._contents.login)
         self._unclaimed_lease_keys = set(self._contents.template_leases)
         """The restored leases that no template has requested yet."""
         if auth is not None:
@@ -174,7 +174,7 @@ class _PersistentFetcher(Fetcher):
 
     async def _resume_lease(self, lease: TemplateLease, token: str) -> FetchResult | None:
         """Return the secret with its remaining TTL, or None if it must be replaced. Raises ClientError in an outage."""
-        envelope = _parse_body(lease.body)
+        envelope = _decode_envelope(lease.body)
         remaining_seconds = lease.fetched_at + envelope.lease_duration - self._runtime.clock.time()
         if envelope.renewable:
             body = {"lease_id": envelope.lease_id, "increment": envelope.lease_duration}
@@ -192,7 +192,7 @@ class _PersistentFetcher(Fetcher):
         return FetchResult(parse_secret(lease.body), Refresh("lease", remaining_seconds), envelope)
 
 
-def _parse_body(body: bytes) -> ResponseEnvelope:
+def _decode_envelope(body: bytes) -> ResponseEnvelope:
     return parse_envelope(build_response(200, (), body).json())
 
 

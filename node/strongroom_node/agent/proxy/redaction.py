@@ -11,7 +11,10 @@ from strongroom_client.response import Response
 from strongroom_node.agent.proxy.messages import ProxyRequest, build_response
 
 _TOKEN_CHARACTERS_MIN: Final = 16
-"""A shorter token, such as a dev server's `root`, would also match ordinary text. Only its fields are removed."""
+"""The length of the shortest token that is replaced anywhere in a response.
+
+A shorter token, such as a dev server's `root`, would also match ordinary text. Only its JSON fields are removed.
+"""
 
 _PLACEHOLDER: Final = "redacted"
 _TOKEN_ECHO: Final = re.compile(r"/auth/token/(lookup|renew)(-self|-accessor)?(/|$)", re.IGNORECASE)

@@ -47,7 +47,7 @@ class ProxyService:
                 Listener(listener.config, Router(runtime, listener, proxy, stop).handle, cleanup)
                 for listener in config.listeners
             ]
-            # After the listeners, because the import deletes the file, and a failed start should not lose it.
+            # Restore after binding the listeners: restoring may delete the file, which a failed start must not lose.
             if config.cache is not None and config.cache.persist is not None:
                 from strongroom_node.agent.proxy import persistence  # noqa: PLC0415  -- loads cryptography
 

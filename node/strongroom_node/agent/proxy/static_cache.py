@@ -17,17 +17,17 @@ from strongroom_node.agent.proxy.messages import ProxyRequest, mark_hit
 from strongroom_node.agent.proxy.watchers import TokenWatchers
 
 ENTRIES_MAX: Final = 1024
-"""With one token, this takes 4 of the 16 watches that the server allows it."""
+"""The limit on cached secrets. If one token reads them all, they use 4 of the 16 watches that the server allows it."""
 
 BYTES_MAX: Final = 16 << 20
 INDEX_WAIT_SECONDS: Final = 2.0
 """How long the first read of a secret waits for the watch, before it returns without caching."""
 
 _CLIENT_HEADERS: Final = frozenset({"accept", "accept-encoding", "content-type", "user-agent", "x-vault-request"})
-"""Left out of the key, so that different programs with the same token share an entry."""
+"""Headers that the cache key omits, so that different programs with the same token share an entry."""
 
 _BATCH_TOKEN_PREFIXES: Final = ("hvb.", "b.")
-"""A batch token expires without a write, so the server would not end its watch in time."""
+"""The prefixes of batch tokens. Their reads are not cached: a watch does not detect their expiry in time."""
 
 _ACCESS_CHANGE: Final = re.compile(
     r"/(sys/(polic|namespaces|mounts|auth|remount|seal|storage|(leases/)?revoke)|identity/(entity|group)|auth/token/revoke)"
@@ -66,7 +66,7 @@ class _Entry:
 
 
 class StaticSecretCache:
-    """Entries by token, namespace and path.
+    """Caches KV secrets by token, namespace and path.
 
     `age_seconds_max` bounds the effect of a permission that expires without a write.
     """
@@ -74,7 +74,7 @@ class StaticSecretCache:
     def __init__(self, session: Session, watchers: TokenWatchers, age_seconds_max: float) -> None:
         self._clock, self._watchers, self._age_seconds_max = session.clock, watchers, age_seconds_max
         self._entries: dict[_EntryKey, _Entry] = {}
-        """Least recently used first."""
+        """The entries, least recently used first."""
 
     def look_up(self, request: ProxyRequest) -> Response | None:
         """Return the response that this token got before, if the server is watching the secret for it right now."""

@@ -13,7 +13,7 @@ from strongroom_node.agent.config.schema import APIProxyConfig
 from strongroom_node.agent.proxy.messages import INCONSISTENT_HEADER, INDEX_HEADER, ProxyRequest
 
 RETRIES_MAX: Final = 4
-"""Up to four seconds of backoff, which covers a restart of the server. More would exceed clients' timeouts."""
+"""The cap on `num_retries`. Four seconds of backoff cover a server restart; more would exceed clients' timeouts."""
 
 
 class Upstream:

@@ -22,7 +22,7 @@ _log: Final = structlog.get_logger("agent.cache")
 class _SharedWatcher:
     watcher: Watcher
     cancel: Callable[[], None]
-    users: int = 0
+    reference_count: int = 0
 
 
 class TokenWatchers:
@@ -36,18 +36,18 @@ class TokenWatchers:
 
     @contextmanager
     def acquire(self, token: str, namespace: str) -> Iterator[Watcher]:
-        """Yield the token's watcher in a namespace, which runs for as long as it has a user."""
+        """Yield the token's watcher in a namespace, which runs until the last caller has released it."""
         if (shared := self._watchers.get((token, namespace))) is None:
             session = self._session.with_namespace(namespace)
             session.tokens = _ClientToken(self, token, namespace)
             watcher = Watcher(session, on_error=log_retry)
             shared = self._watchers[token, namespace] = _SharedWatcher(watcher, self._jobs.start(watcher.run))
-        shared.users += 1
+        shared.reference_count += 1
         try:
             yield shared.watcher
         finally:
-            shared.users -= 1
-            if not shared.users:
+            shared.reference_count -= 1
+            if not shared.reference_count:
                 self._watchers.pop((token, namespace)).cancel()
 
     async def check_token(self, token: str, namespace: str) -> None:

@@ -1,4 +1,4 @@
-"""Finds the certificate, key and CAs for `pkiCert` in a response, and its key in a file."""
+"""PEM parsing for `pkiCert`: finds the certificate, key and CAs in a response, and the private key in a file."""
 
 import base64
 import hashlib

@@ -47,7 +47,7 @@ class SecretList:
 
 @dataclass(frozen=True, slots=True)
 class PKICertificate:
-    """`pkiCert "path" "key=value"`: a `PEMBundle`, from an earlier run or else from a PUT of `dict(data)`."""
+    """`pkiCert "path" "key=value"`: a `PEMBundle`, reused after a restart or issued by a PUT of `dict(data)`."""
 
     path: str
     data: Pairs = field(repr=False)

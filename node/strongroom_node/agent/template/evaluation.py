@@ -30,7 +30,7 @@ from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
 _DEFAULT_OPTIONS: Final = Options()
 _WARNINGS_MAX: Final = 10
-"""Keeps a template that lacks all its keys from flooding the log."""
+"""The limit on `<no value>` warnings per evaluation, so that a template with many missing keys cannot flood the log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class Result:
     certificates: tuple[PEMBundle, ...] = ()
     """The values of `pkiCert`, each with its private key only if the template reads it."""
     lost_keys: tuple[PKICertificate, ...] = ()
-    """The missing dependencies that have a value without the private key. They must be issued again."""
+    """The reused certificates whose private key is needed but in no file. They are in `missing`; reissue them."""
     unpaired_keys: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
     missing_values: tuple[str, ...] = ()
@@ -90,14 +90,16 @@ class Template:
             (),
             tuple(external.writes),
             certificates=tuple(
-                bundle if "Key" in names else replace(bundle, private_key="")
-                for bundle, names in external.certificates.values()
+                bundle if "Key" in accessed_fields else replace(bundle, private_key="")
+                for bundle, accessed_fields in external.certificates.values()
             ),
             missing_values=tuple(
                 starmap(self._describe_missing, islice(evaluator.missing_values.items(), _WARNINGS_MAX))
             ),
             unpaired_keys=tuple(
-                request for request, (_, names) in external.certificates.items() if names & {"Cert", "Key"} == {"Key"}
+                request
+                for request, (_, accessed_fields) in external.certificates.items()
+                if accessed_fields & {"Cert", "Key"} == {"Key"}
             ),
         )
 
@@ -110,7 +112,7 @@ class Template:
         return f"line {line}: map has no entry for key {missing.key}{hint}"
 
     def list_certificate_fields(self) -> set[str]:
-        """Return which of `.Cert` and `.Key` the text of a template that calls `pkiCert` names."""
+        """Return which of the fields `Cert` and `Key` occur in the source, or none if it does not call `pkiCert`."""
         source = self._tree.source
         return set(re.findall(r"\.(Cert|Key)\b", source)) if "pkiCert" in source else set()
 

@@ -10,7 +10,7 @@ DependencyValue = Secret | PEMBundle | Sequence[str] | str
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """The settings of a `template` block. `name` identifies the template in errors; an empty delimiter is Go's."""
+    """The settings of a `template` block. `name` identifies the template in errors; delimiters default to Go's."""
 
     name: str = ""
     certificate_destinations: tuple[str, ...] = ()

@@ -13,7 +13,7 @@ from strongroom_node.gotemplate.limits import OUTPUT_BYTES_MAX
 from strongroom_node.gotemplate.values import from_bytes
 
 PLUGIN_TIMEOUT_SECONDS: Final = 30.0
-"""The same as in Vault's agent."""
+"""How long a `plugin` program may run, as in Vault's agent."""
 
 _CHUNK_BYTES: Final = 65536
 
@@ -70,7 +70,7 @@ def _run_plugin(plugin: PluginOutput, timeout_seconds: float) -> bytes:
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     ) as process:
         try:
-            output = _read_until(process.stdout, deadline) if process.stdout else b""
+            output = _read_to_eof(process.stdout, deadline) if process.stdout else b""
             exit_code = process.wait(max(0, deadline - time.monotonic()))
         finally:
             process.kill()
@@ -79,7 +79,7 @@ def _run_plugin(plugin: PluginOutput, timeout_seconds: float) -> bytes:
     return output
 
 
-def _read_until(stream: IO[bytes], deadline: float) -> bytes:
+def _read_to_eof(stream: IO[bytes], deadline: float) -> bytes:
     output = bytearray()
     with selectors.DefaultSelector() as selector:
         selector.register(stream, selectors.EVENT_READ)

@@ -27,7 +27,7 @@ def generate_key(kind: str) -> str:
     )
 
 
-def load_pair(certificate_pem: str, key_pem: str) -> tuple[x509.Certificate, _PrivateKey]:
+def load_certificate_and_key(certificate_pem: str, key_pem: str) -> tuple[x509.Certificate, _PrivateKey]:
     """Parse a certificate and a key. Raises FunctionError."""
     with suppress(ValueError, x509.InvalidVersion):
         return x509.load_pem_x509_certificate(to_bytes(certificate_pem)), _load_key(key_pem)
@@ -47,7 +47,7 @@ def create_certificate(
 ) -> tuple[str, str]:
     """Return a certificate and its key in PEM. It is self-signed unless there is an issuer. Raises FunctionError."""
     key = rsa.generate_private_key(65537, 2048) if key_pem is None else _load_key(key_pem)
-    ca, ca_key = (None, key) if issuer is None else load_pair(*issuer)
+    ca, ca_key = (None, key) if issuer is None else load_certificate_and_key(*issuer)
     if ca is not None and ca.public_key() != ca_key.public_key():
         raise FunctionError("the CA's key does not match its certificate")
     with suppress(ValueError, TypeError, OverflowError):  # their messages may repeat a name

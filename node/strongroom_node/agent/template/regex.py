@@ -12,7 +12,7 @@ from strongroom_node.gotemplate.errors import Excerpt, FunctionError
 from strongroom_node.gotemplate.limits import COPIED_BYTES_PER_STEP, Budget, check_size, replace_matches
 
 _OPERATIONS_PER_STEP: Final = 256
-"""At worst, RE2 runs each instruction of a program for each byte, which takes about 10 ns."""
+"""RE2 operations per budget step. An operation (one instruction on one byte) takes about 10 ns."""
 _NANOSECONDS_PER_STEP: Final = 3000
 
 _Spans = list[tuple[int, int]]
@@ -88,8 +88,9 @@ class Regex:
     def _search(self, encoded: bytes) -> Iterator[Any]:
         """Yield RE2's matches, and charge the CPU time of each search.
 
-        A search cannot be interrupted, so the budget must cover its worst case. Charging that for every match would
-        reject ordinary templates, and only the time shows whether a search read one byte or all the remaining text.
+        A search cannot be interrupted, so the budget must cover its worst case: every instruction on every byte.
+        Charging the worst case for every match would reject ordinary templates. Only the CPU time shows whether a
+        search read one byte or all the remaining text.
         """
         self._budget.require(len(encoded) * self._compiled.programsize // _OPERATIONS_PER_STEP)
         matches = self._compiled.finditer(encoded)

@@ -117,7 +117,7 @@ class PEMBundle:
     not_before: float = 0
     not_after: float = 0
     key_digest: str = ""
-    """Identifies the private key, also in a reused bundle that lacks it. Empty if the response had no key."""
+    """The private key's SHA-256 hash, set even if a reused bundle lacks the key. Empty if the response had no key."""
     request_digest: str = ""
     """Identifies the request that the certificate was issued for."""
 

@@ -35,7 +35,7 @@ _HEAD_BYTES: Final = 1 << 20
 
 _SORTED_RECORD_PREFIXES: Final = (b'{"auth":{', b'{"error":"', b'{"forwarded', b'{"request":{')
 _SORTED_RECORD_SUFFIXES: Final = (b',"type":"request"}', b',"type":"response"}')
-"""Vault sorts the keys of a record, so `time` is not the first and `type` is the last."""
+"""How Vault's records start and end. Vault sorts their keys, so `time` is not the first and `type` is the last."""
 
 _BLOCK_BYTES: Final = 1 << 16
 _EXECUTE_BITS: Final = 0o111
@@ -115,7 +115,7 @@ class FileSink:
         self._mode = mode
         self._prefix = prefix
         self._file = -1
-        self._last_numbers: dict[str, int] = {}
+        self._last_record_numbers: dict[str, int] = {}
         """The number of the latest record in the file, by chain."""
 
     def open(self) -> None:
@@ -133,7 +133,7 @@ class FileSink:
             self._require_audit_log(file)
             if self._mode is not None:
                 os.fchmod(file, self._mode)
-            self._last_numbers = self._read_last_record_numbers(file)
+            self._last_record_numbers = self._read_last_record_numbers(file)
         except BaseException:
             os.close(file)
             raise
@@ -152,7 +152,7 @@ class FileSink:
             fcntl.flock(self._file, fcntl.LOCK_UN)
         record = chain.parse_chain_fields(lines[-1])
         if record is not None:
-            self._last_numbers[record.chain] = record.link.number
+            self._last_record_numbers[record.chain] = record.link.number
 
     def close(self) -> None:
         """See Sink."""
@@ -186,10 +186,10 @@ class FileSink:
         return {record.chain: record.link.number for record in records if record is not None}
 
     def _skip_written_lines(self, lines: list[bytes]) -> list[bytes]:
-        """Return the lines that the file does not have yet. They are ordered, so the first line usually decides."""
+        """Return the lines that the file does not have yet. They are in order, so the first new line ends the scan."""
         for number, line in enumerate(lines):
             record = chain.parse_chain_fields(line)
-            if record is None or record.link.number > self._last_numbers.get(record.chain, 0):
+            if record is None or record.link.number > self._last_record_numbers.get(record.chain, 0):
                 return lines[number:]
         return []
 
@@ -211,7 +211,7 @@ class StdoutSink:
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
         self._written_count = 0
-        """Lines completed by the last, failed `write`. `_unwritten` is the unwritten part of the next line."""
+        """How many lines the previous `write` completed before it failed. `_unwritten` is the rest of the next line."""
         self._unwritten = b""
 
     def open(self) -> None:

@@ -65,7 +65,7 @@ class HTTPSink:
         self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
         self._accepted_count = 0
-        """Lines that the collector accepted during the last, failed `write`."""
+        """How many lines the collector accepted before the previous `write` failed."""
 
     def open(self) -> None:
         """See Sink. Probes with an empty body; a response that rejects the body as empty counts as success."""

@@ -36,8 +36,8 @@ def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) ->
         raise BadRequest('option "socket_type" must be tcp, udp or unix')
     address = parse_address(options.get("address", ""), is_path=kind == "unix")
     timeout = parse_seconds(options, "write_timeout", WRITE_TIMEOUT_SECONDS, WRITE_TIMEOUT_SECONDS_MAX)
-    sink = DatagramSink if kind == "udp" else StreamSink
-    return sink(address, timeout, parse_prefix(options).__add__)
+    sink_type = DatagramSink if kind == "udp" else StreamSink
+    return sink_type(address, timeout, parse_prefix(options).__add__)
 
 
 def parse_address(text: str, *, is_path: bool) -> Address:
@@ -63,7 +63,7 @@ class _SocketSink(ABC):
         self.frame_line = frame_line
         self.timeout = timeout
         self.sent_count = 0
-        """How many lines of the last, failed `write` were sent."""
+        """How many lines the previous `write` sent before it failed."""
         self._address = address
         self._socket: socket.socket | None = None
 

@@ -14,10 +14,10 @@ from strongroom_storage.transaction import Transaction
 ROLE_IDS: Final = "role-id/"
 """`role-id/<hash of the role ID>` holds the name of the role."""
 DELETED_ROLES: Final = "gone/"
-"""`gone/<prefix>` marks the secret IDs of a deleted role for removal by the periodic sweep."""
+"""`gone/<prefix>` marks the secret IDs of a deleted role for removal by the periodic tidy."""
 
 ROLE_ID_CHARACTERS_MAX: Final = 256
-"""Failed logins are counted by role ID, so this limit bounds the memory that unauthenticated clients can use."""
+"""A role ID's maximum length. Failed logins are counted by role ID, so it bounds unauthenticated memory use."""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -44,7 +44,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Role {self.token}>"
 
 
-def build_role_id_path(role_id: str) -> str:
+def build_role_id_index_key(role_id: str) -> str:
     """Return the index key of a role ID. The key is a hash, because a role ID may be any string."""
     return ROLE_IDS + blake2b(role_id.encode("utf-8", "surrogatepass"), digest_size=32).hexdigest()
 
@@ -52,17 +52,17 @@ def build_role_id_path(role_id: str) -> str:
 def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
     """Update the role ID index for a changed role. Raise BadRequest if another role has the same ID.
 
-    The secret IDs of a deleted role become invalid immediately, and the next sweep deletes them.
+    The secret IDs of a deleted role become invalid immediately, and the next tidy deletes them.
     """
     if before is not None and after is not None and before.role_id == after.role_id:
         return
     if after is not None:
-        index_key = build_role_id_path(after.role_id)
+        index_key = build_role_id_index_key(after.role_id)
         if tx.get(index_key) is not None:
             raise BadRequest("role_id already in use")
         tx.put(index_key, name.encode())
     if before is not None:
-        tx.delete(build_role_id_path(before.role_id))
+        tx.delete(build_role_id_index_key(before.role_id))
         if after is None:
             tx.put(DELETED_ROLES + before.secret_id_prefix, b"")
 
@@ -79,6 +79,6 @@ class AppRoleEngine(Engine):
 
     def find_role_by_id(self, role_id: str) -> tuple[str, Role] | None:
         """Return the name and the role for a role ID, or None."""
-        name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(build_role_id_path(role_id))
+        name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(build_role_id_index_key(role_id))
         role = None if name is None else self.get_role(name.decode())
         return None if name is None or role is None else (name.decode(), role)

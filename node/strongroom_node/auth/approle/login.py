@@ -23,7 +23,8 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
     """Verify the role ID, and the secret ID if the role requires one.
 
     An unknown role and a wrong secret ID produce the same error. CIDR restrictions are checked after the secret ID, so
-    that only its holder learns of them, but before a use is consumed, so that other addresses cannot exhaust it.
+    that only its holder learns of them. They are checked before a use is consumed, so that a caller at another address
+    cannot exhaust the secret ID's uses.
     """
     role_id, secret_id = str(request.get("role_id", "")), str(request.get("secret_id", ""))
     if not role_id:
@@ -73,8 +74,8 @@ def _build_login_response(name: str, role: Role, secret: SecretID | None, reques
 
 def resolve_login_role(engine: AppRoleEngine, request: Request) -> str:
     """Return the name of the role that the request's role ID belongs to, or ""."""
-    role = engine.find_role_by_id(str(request.get("role_id", "")))
-    return "" if role is None else role[0]
+    name_and_role = engine.find_role_by_id(str(request.get("role_id", "")))
+    return "" if name_and_role is None else name_and_role[0]
 
 
 async def renew(engine: AppRoleEngine, request: Request) -> Response | None:

@@ -17,7 +17,7 @@ _RESET_VALUES: Final[dict[str, Any]] = {
     "token_bound_cidrs": [],
     "token_policies": [],
 }
-"""The value that deleting a field resets it to, where that is not 0."""
+"""The value to which a DELETE resets each field. Fields that are not listed are reset to 0."""
 
 
 def _declare_field_path(last_segment: str, field: str, deprecated: str = "") -> Path:

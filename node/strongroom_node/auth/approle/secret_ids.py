@@ -25,7 +25,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 
 SECRET_ID_CHARACTERS_MAX: Final = 4096
 METADATA_CHARACTERS_MAX: Final = 4096
-"""The metadata is copied into every token issued for the secret ID."""
+"""The size limit of a secret ID's metadata, which is copied into every token issued for the secret ID."""
 
 _GO_ZERO_TIME: Final = "0001-01-01T00:00:00Z"
 
@@ -55,7 +55,7 @@ async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: 
         key = build_key(role, secret_id)
         if find_in_transaction(tx, key, now) is not None:
             raise BadRequest("failed to store secret_id: SecretID is already registered")
-        delete_secret_id(tx, key)  # an expired record may not have been swept yet
+        delete_secret_id(tx, key)  # an expired record may not have been tidied yet
         put_secret_id(tx, key, secret)
     await tx.commit()
     data = {
@@ -155,7 +155,7 @@ _UNKNOWN_ACCESSOR_MESSAGE: Final = (
 
 
 def _require_role(engine: AppRoleEngine, request: Request, error_type: type[BadRequest] = BadRequestAs500) -> Role:
-    """Return the request's role. Terraform recognizes a deleted one only by the message with status 500."""
+    """Return the request's role, or raise `error_type`. Terraform detects deletion by the message with status 500."""
     name = ROLES.key(request)
     role = engine.get_role(name)
     if role is None:

@@ -18,17 +18,17 @@ from strongroom_node.sdk.response import Response
 PAGE_SIZE: Final = 256
 """Number of secret IDs deleted in one transaction; a few milliseconds of work."""
 PAGES_MAX: Final = 64
-"""Maximum number of transactions per tidy request. The sweep, which runs every minute, deletes the rest."""
+"""Maximum number of transactions per tidy request. The periodic tidy, which runs every minute, deletes the rest."""
 
 
 async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> float:
     """Delete all expired secret IDs and those of deleted roles. Return the next expiry."""
-    while await _sweep_page(engine):
+    while await _delete_obsolete_page(engine):
         pass
     return min((parse_expiry_key(first)[0] for first in engine.view.walk(EXPIRY_INDEX, limit=1)), default=math.inf)
 
 
-async def _sweep_page(engine: AppRoleEngine) -> bool:
+async def _delete_obsolete_page(engine: AppRoleEngine) -> bool:
     """Delete up to one page of obsolete secret IDs. Return False if there were none."""
     now = engine.system.now()
     expired_keys = [
@@ -54,9 +54,9 @@ async def _sweep_page(engine: AppRoleEngine) -> bool:
 
 
 async def tidy(engine: AppRoleEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
-    """Delete obsolete secret IDs now instead of waiting for the next sweep."""
+    """Delete obsolete secret IDs now instead of waiting for the periodic tidy."""
     for _ in range(PAGES_MAX):
-        if not await _sweep_page(engine):
+        if not await _delete_obsolete_page(engine):
             break
     return Response(
         warnings=["Expired secret IDs were deleted. Any that remain are deleted in the background."],

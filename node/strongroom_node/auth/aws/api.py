@@ -46,7 +46,7 @@ class AWSAccountClient(AWS):
         return await self.call("iam", url, partition.iam_region, action, **{parameter: principal.name})
 
     async def fetch_full_arn(self, principal: IAMPrincipal) -> tuple[str, str]:
-        """Return a principal's ARN including its path, and its unique ID, which a recreated principal does not share.
+        """Return a principal's ARN including its path, and its unique ID, which changes if the principal is recreated.
 
         Raises AWSErrorResponse if the principal does not exist in that account.
         """

@@ -22,10 +22,10 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 SERVER_ID_HEADER: Final = "x-vault-aws-iam-server-id"
 DEFAULT_STS_URL: Final = "https://sts.amazonaws.com"
 INPUT_CHARACTERS_MAX: Final = 1 << 15
-"""The longest input is a session token, at a few thousand characters."""
+"""The length limit of a field or header value. The longest, a session token, has a few thousand characters."""
 HEADERS_CHARACTERS_MAX: Final = 2 * INPUT_CHARACTERS_MAX
 HEADERS_MAX: Final = 100
-"""Clients send about ten."""
+"""The limit on the number of headers in `iam_request_headers`. Clients send about ten."""
 
 _Headers = dict[str, str | list[str]]
 
@@ -69,7 +69,7 @@ def parse_signed_request(fields: dict[str, Any], config: ClientConfig) -> Signed
     url, body = _decode_field(fields, "iam_request_url"), _decode_field(fields, "iam_request_body")
     if body not in _ALLOWED_BODIES:
         raise BadRequest("iam_request_body must contain only the GetCallerIdentity action")
-    headers = _read_headers(fields["iam_request_headers"])
+    headers = _parse_headers(fields["iam_request_headers"])
     authorization = _AUTHORIZATION.fullmatch(headers.get("authorization", ""))
     if authorization is None:
         raise BadRequest("iam_request_headers has no Signature Version 4 Authorization header for sts")
@@ -97,7 +97,7 @@ def _decode_field(fields: dict[str, Any], name: str) -> bytes:
         raise BadRequest(f"failed to base64 decode {name}") from error
 
 
-def _read_headers(encoded_headers: Any) -> dict[str, str]:
+def _parse_headers(encoded_headers: Any) -> dict[str, str]:
     """Parse the headers, keyed by lowercase name. Reject duplicates, because STS might use the other value."""
     if isinstance(encoded_headers, str) and len(encoded_headers) > HEADERS_CHARACTERS_MAX:
         raise BadRequest(f"iam_request_headers is longer than {HEADERS_CHARACTERS_MAX} characters")
@@ -122,7 +122,7 @@ def _read_headers(encoded_headers: Any) -> dict[str, str]:
 
 
 def _check_server_id(headers: dict[str, str], signed_names: list[str], expected: str) -> None:
-    """Raise BadRequest unless the request was signed for this server, so that one for another cannot be replayed."""
+    """Raise BadRequest unless the request was signed for this server. This prevents replays from other servers."""
     if SERVER_ID_HEADER not in headers:
         raise BadRequest(
             'error validating X-Vault-AWS-IAM-Server-ID header: missing header "X-Vault-AWS-IAM-Server-ID"'

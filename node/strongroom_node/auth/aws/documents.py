@@ -24,7 +24,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
 
 CERTIFICATES_MAX: Final = 128
-"""AWS has one certificate of each type per region. A login may try all of them."""
+"""The limit on registered certificates, all of which a login may try. AWS has one of each type per region."""
 INPUT_CHARACTERS_MAX: Final = 1 << 15
 
 PKCS7: Final = "pkcs7"
@@ -50,7 +50,7 @@ vSeDCOUMYQR7R9LINYwouHIziqQYMAkGByqGSM44BAMDLwAwLAIUWXBlk40xTwSw
 7HX32MxXYruse9ACFBNGmdX2ZBrVNGrN9N2f6ROk0k9K
 -----END CERTIFICATE-----
 """
-"""AWS's DSA certificate for its older commercial regions, valid until 2038. Others must be configured."""
+"""AWS's DSA certificate for its older commercial regions, valid until 2038. Operators register any others."""
 
 
 class AWSCertificate(msgspec.Struct, frozen=True, kw_only=True):

@@ -68,8 +68,8 @@ def admit_instance(
     """Return the access list entry for an instance, or raise PermissionDenied if it may not log in.
 
     An empty nonce disables reauthentication for the instance. A new nonce is accepted only after the instance was
-    stopped and started, and only if the role allows migration. This keeps another process that can read the document
-    from logging in with it.
+    stopped and started, and only if the role allows migration. These rules keep another process that can read the
+    identity document from logging in with it.
     """
     is_single_login = role.disallow_reauthentication or tag.disallow_reauthentication or not nonce
     if before is None:

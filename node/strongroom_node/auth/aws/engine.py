@@ -100,7 +100,7 @@ class AWSAuthEngine(RootKeyEngine):
     root_records = CLIENT
 
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
-        """Call IAM or STS for a rotation, in the partition of `sts_region`."""
+        """Call IAM or STS with `keys` to rotate the mount's access key, in the partition of `sts_region`."""
         config = self.get_client_config()
         default_url, region = resolve_endpoint(service, config.sts_region or "us-east-1")
         endpoint = config.iam_endpoint if service == "iam" else config.sts_endpoint

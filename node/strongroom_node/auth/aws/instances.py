@@ -7,7 +7,10 @@ from strongroom_node.sdk.errors import PermissionDenied
 
 
 async def check_instance(aws: AWSAccountClient, role: Role, instance: EC2Instance, account: str, region: str) -> None:
-    """Raise PermissionDenied unless the instance meets every constraint of the role. An empty value meets none."""
+    """Raise PermissionDenied unless the instance meets every constraint of the role.
+
+    An attribute that the instance lacks, such as an instance profile, fails the constraint on that attribute.
+    """
     actual_values = {
         "bound_account_id": account,
         "bound_ami_id": instance.image_id,

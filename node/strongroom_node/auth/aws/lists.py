@@ -24,7 +24,7 @@ AddEntry = Callable[[AWSAuthEngine, str], Awaitable[None]]
 SAFETY_BUFFER_SECONDS: Final = 72 * 3600.0
 """How long an entry is kept after it expires, as in Vault."""
 TAG_SAFETY_BUFFER_SECONDS: Final = 180 * 24 * 3600.0
-"""Vault's default for the periodic tidy of denied role tags."""
+"""How long the periodic tidy keeps a denied role tag after it expires, by default and as in Vault."""
 PAGE_SIZE: Final = 256
 
 ACCESS_LIST: Final = "identity-accesslist"
@@ -33,7 +33,7 @@ _OLD_NAMES: Final = {ACCESS_LIST: "identity-whitelist", DENY_LIST: "roletag-blac
 
 
 class ListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An instance that has logged in, or a denied role tag, which has only times. Times are Unix seconds.
+    """An instance that has logged in, or a denied role tag, which uses only the time fields (Unix seconds).
 
     `disallow_reauthentication` means that the instance may not log in again, in which case it has no nonce.
     """
@@ -85,7 +85,7 @@ def remove_entry(tx: Transaction, list_name: str, name: str) -> None:
 async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
     """Delete entries that expired more than the safety buffer ago, in lists that have periodic tidy enabled.
 
-    Return when the next entry can be deleted.
+    Return the time at which the next entry can be deleted.
     """
     due = math.inf
     for list_name in (ACCESS_LIST, DENY_LIST):
@@ -179,7 +179,7 @@ def _parse_entry_name(list_name: str, request: Request) -> str:
     return name
 
 
-def _describe_tidy(settings: TidyConfig) -> dict[str, Any]:
+def _describe_tidy_config(settings: TidyConfig) -> dict[str, Any]:
     return {"safety_buffer": int(settings.safety_buffer), "disable_periodic_tidy": settings.disable_periodic_tidy}
 
 
@@ -225,7 +225,7 @@ def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[
                     "safety_buffer": replace(buffer, default=default_config.safety_buffer),
                     "disable_periodic_tidy": Bool("Disable the periodic deletion of expired entries."),
                 },
-                describe=_describe_tidy,
+                describe=_describe_tidy_config,
                 build_record=lambda before, request: apply_request_fields(before or default_config, request),
                 delete=TIDY[list_name].delete,
                 help="Configure the periodic deletion of expired entries.",

@@ -114,15 +114,15 @@ async def _check_principal(engine: AWSAuthEngine, role: Role, principal: IAMPrin
 
 
 async def _is_bound(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
-    """Return whether the role is bound to the principal. Query AWS for its path only if a wildcard needs it."""
+    """Return whether the role is bound to the principal. Fetch its full ARN only if a wildcard needs the path."""
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
-    if _role_names_principal(role, principal, arn, user_id) or matches_wildcard_for_any_path(principal, wildcards):
+    if _is_listed_in_role(role, principal, arn, user_id) or matches_wildcard_for_any_path(principal, wildcards):
         return True
     return bool(wildcards) and matches_bound_arn(await _resolve_full_arn(engine, principal, arn, user_id), wildcards)
 
 
-def _role_names_principal(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
-    """Return whether the role names the principal: by unique ID if it resolves IDs, otherwise by ARN.
+def _is_listed_in_role(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
+    """Return whether the role lists the principal: by unique ID if the role resolves IDs, otherwise by ARN.
 
     The ARN is either the canonical one, because session ARNs have no path, or a user's full ARN.
     """
@@ -132,7 +132,7 @@ def _role_names_principal(role: Role, principal: IAMPrincipal, arn: str, user_id
 
 
 async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn: str, user_id: str) -> str:
-    """Return the principal's ARN including its path, which `arn` lacks if it is empty or that of an assumed role."""
+    """Return the principal's ARN including its path. Query AWS if `arn` is empty or is not the ARN of a user."""
     if principal.kind == "user" and arn:
         return arn
     full_arn, unique_id = await (await create_account_client(engine, principal.account)).fetch_full_arn(principal)

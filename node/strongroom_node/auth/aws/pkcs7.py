@@ -12,11 +12,11 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 DEPTH_MAX: Final = 16
-"""The content is nested eight levels deep."""
+"""Maximum nesting depth of ASN.1 values. An identity document needs eight levels."""
 
-_SIGNED_DATA: Final = bytes.fromhex("2a864886f70d010702")
-_MESSAGE_DIGEST: Final = bytes.fromhex("2a864886f70d010904")
-_HASHES: Final[dict[bytes, hashes.HashAlgorithm]] = {
+_SIGNED_DATA_OID: Final = bytes.fromhex("2a864886f70d010702")
+_MESSAGE_DIGEST_OID: Final = bytes.fromhex("2a864886f70d010904")
+_HASHES_BY_OID: Final[dict[bytes, hashes.HashAlgorithm]] = {
     bytes.fromhex("2b0e03021a"): hashes.SHA1(),  # noqa: S303 - AWS's DSA signatures always use SHA-1
     bytes.fromhex("608648016503040201"): hashes.SHA256(),
 }
@@ -46,10 +46,10 @@ class _ASN1Node:
 def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> bytes:
     """Return the content if one of the certificates verifies its signature. Ignore embedded certificates.
 
-    Raises ValueError for malformed data and for any other signature.
+    Raises ValueError if the data is malformed or none of the certificates verifies the signature.
     """
     content_info = _parse_value(data, 0, 0)[0]
-    if not content_info.children or content_info.children[0].value != _SIGNED_DATA:
+    if not content_info.children or content_info.children[0].value != _SIGNED_DATA_OID:
         raise ValueError("the content type is not PKCS #7 SignedData")
     signed = content_info.get_child(1, _CONTEXT_0).get_child(0)
     content = signed.get_child(2).get_child(1, _CONTEXT_0).read_octets()
@@ -57,7 +57,7 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
     if signers.tag != _SET or len(signers.children) != 1:
         raise ValueError("expected exactly one signer")
     signer = signers.get_child(0)
-    algorithm = _HASHES.get(signer.get_child(2).children[0].value if signer.get_child(2).children else b"")
+    algorithm = _HASHES_BY_OID.get(signer.get_child(2).children[0].value if signer.get_child(2).children else b"")
     if algorithm is None:
         raise ValueError("unsupported digest algorithm")
     signed_bytes, signature = content, signer.children[-1]
@@ -92,7 +92,7 @@ def _verify_attributes(attributes: _ASN1Node, content: bytes, algorithm: hashes.
     digests = [
         child.get_child(1, _SET).read_octets()
         for child in attributes.children
-        if child.children[0].value == _MESSAGE_DIGEST
+        if child.children[0].value == _MESSAGE_DIGEST_OID
     ]
     if len(digests) != 1 or not hmac.compare_digest(digests[0], digest.finalize()):
         raise ValueError("the content does not match the signed digest")

@@ -18,7 +18,7 @@ from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, pars
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
 PRINCIPALS_MAX: Final = 64
-"""Writing a role costs one AWS call per principal."""
+"""Maximum number of bound principals in a role. Writing a role costs one AWS call per principal."""
 
 INSTANCE_CONSTRAINTS: Final = {
     "bound_account_id": "Allowed account IDs of instances.",
@@ -72,7 +72,7 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
 
 
 async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, ...]:
-    """Return the unique IDs of the bound principals, so that one recreated under the same name does not match."""
+    """Return the unique IDs of the bound principals, so that a deleted and recreated principal does not match."""
     ids = []
     for arn in role.principals if role.resolve_unique_ids else ():
         if not is_wildcard(arn):

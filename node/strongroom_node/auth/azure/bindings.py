@@ -93,7 +93,7 @@ def check_identity(role: Role, claims: IdentityClaims) -> None:
 
 
 def select_confirmed_fields(claimed_resource: ClaimedResource, claims: IdentityClaims) -> ClaimedResource:
-    """Return the claimed fields that one of the token's resource IDs confirms. The others are empty."""
+    """Return the claimed fields that one of the token's resource IDs confirms. Leave the other fields empty."""
     confirmed_fields = ClaimedResource()
     for text in (claims.xms_az_rid, claims.xms_mirid):
         resource = parse_resource_id(text)

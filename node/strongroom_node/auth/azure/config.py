@@ -10,7 +10,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 RETRIES_MAX: Final = 100
-"""More retries cannot fit into a request of 90 seconds."""
+"""Upper limit of `max_retries`. More retries cannot fit into a request of 90 seconds."""
 
 _NANOSECONDS: Final = 1_000_000_000
 

@@ -42,12 +42,12 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def binds_identity(self) -> bool:
-        """Return whether the role binds principals or groups, and not both with `*`."""
+        """Return whether the principal and group bindings permit logins: they must not both be empty or both `*`."""
         return (self.bound_service_principal_ids, self.bound_group_ids) not in {((), ()), (("*",), ("*",))}
 
     @property
     def binds_resource(self) -> bool:
-        """Return whether a login needs Resource Manager."""
+        """Return whether the role constrains the caller's resource, which a login verifies with Resource Manager."""
         return any(
             (self.bound_subscription_ids, self.bound_resource_groups, self.bound_locations, self.bound_scale_sets)
         )

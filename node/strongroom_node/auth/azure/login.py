@@ -14,12 +14,15 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 NAME_CHARACTERS_MAX: Final = 256
-"""Azure allows 90 characters for a resource group, and 64 for a virtual machine."""
+"""Maximum length of a name in a login request. Azure allows 90 for a resource group, and 64 for a virtual machine."""
 RESOURCE_ID_CHARACTERS_MAX: Final = 2048
 
 
 async def login(engine: AzureAuthEngine, request: Request) -> Response | None:
-    """Verify the token and its principal first, so that only a bound identity can cause calls to Resource Manager."""
+    """Log in with an access token.
+
+    The token and its principal are verified first, so that only a bound identity can cause calls to Resource Manager.
+    """
     token, name = _require_field(request, "jwt").strip(), _require_field(request, "role")
     role = engine.get_role(name)
     if role is None:

@@ -25,7 +25,7 @@ COMPUTE_API_VERSION: Final = "2022-11-01"
 IDENTITY_API_VERSION: Final = "2023-01-31"
 PROVIDERS_API_VERSION: Final = "2021-04-01"
 DEFAULT_API_VERSION: Final = "2022-03-01"
-"""Vault's version for a resource type that its provider does not list."""
+"""The API version for a resource type that its provider does not list, as in Vault."""
 
 USER_IDENTITIES: Final = "Microsoft.ManagedIdentity/userAssignedIdentities"
 
@@ -101,7 +101,7 @@ def _check_claimed_fields(role: Role, claims: IdentityClaims, claimed_resource: 
 
 
 def _check_location(role: Role, location: str | None) -> None:
-    """Compare regions without spaces: some providers report "West Europe" for `westeurope`."""
+    """Raise BadRequest unless the role allows the region. Ignore spaces: "West Europe" means `westeurope`."""
     if not is_allowed((location or "").replace(" ", ""), [region.replace(" ", "") for region in role.bound_locations]):
         raise BadRequest("location not authorized")
 
@@ -169,7 +169,10 @@ async def _has_principal(client: AzureClient, resource: _Resource, principal_id:
 
 
 async def _find_user_identity(client: AzureClient, group: ClaimedResource, client_id: str) -> _UserIdentity | None:
-    """Return the user-assigned identity with a client ID in a resource group. The permission to list is optional."""
+    """Return the user-assigned identity with a client ID in a resource group, or None.
+
+    A failed list call also returns None, because the mount is not required to have that permission.
+    """
     try:
         collection = group.build_id(USER_IDENTITIES, "")
         items = await client.list_arm(collection, IDENTITY_API_VERSION, operation="list managed identities")

@@ -11,7 +11,7 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
 OCSP_CACHE_MAX: Final = 100_000
-"""Same limit as in Vault; about 200 bytes per entry."""
+"""Upper limit of `ocsp_cache_size`, as in Vault. An entry takes about 200 bytes."""
 
 _FIELDS: Final[dict[str, Field]] = {
     "disable_binding": Bool("Allow token renewal without the certificate that was used to log in."),

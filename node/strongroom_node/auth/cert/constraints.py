@@ -10,7 +10,7 @@ from strongroom_node.auth.cert.records import Role
 from strongroom_node.sdk.parsing.globs import matches_any
 
 _CODECS: Final = {0x0C: "utf-8", 0x12: "ascii", 0x13: "ascii", 0x14: "latin-1", 0x16: "ascii", 0x1E: "utf-16-be"}
-"""By ASN.1 tag: UTF8String, NumericString, PrintableString, T61String, IA5String, BMPString."""
+"""Codecs by ASN.1 string tag: UTF8String, NumericString, PrintableString, T61String, IA5String, BMPString."""
 
 
 def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
@@ -28,7 +28,7 @@ def satisfies_constraints(role: Role, leaf: x509.Certificate) -> bool:
     do_names_match = all(
         not patterns or any(matches_any(text, patterns) for text in values) for patterns, values in constraints
     )
-    return do_names_match and _has_extensions(role, leaf)
+    return do_names_match and _has_required_extensions(role, leaf)
 
 
 class CertificateNames:
@@ -63,8 +63,11 @@ def _read_subject_attributes(leaf: x509.Certificate, kind: x509.ObjectIdentifier
     return [str(attribute.value) for attribute in leaf.subject.get_attributes_for_oid(kind)]
 
 
-def _has_extensions(role: Role, leaf: x509.Certificate) -> bool:
-    """Return whether each `oid:pattern` matches its extension's string, and each `hex:oid:pattern` its bytes."""
+def _has_required_extensions(role: Role, leaf: x509.Certificate) -> bool:
+    """Return whether the certificate has the role's required extensions.
+
+    `oid:pattern` is matched against the extension's string value, and `hex:oid:pattern` against its bytes in hex.
+    """
     if not role.required_extensions:
         return True
     values = decode_extensions(leaf)

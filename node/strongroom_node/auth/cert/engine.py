@@ -14,7 +14,7 @@ from strongroom_node.sdk.engine import Engine, MountContext
 
 @dataclass(frozen=True, slots=True, eq=False)
 class LoadedRole:
-    """A role with its parsed certificates."""
+    """A role with its parsed certificates. `responders` are additional certificates that may sign OCSP responses."""
 
     role: Role
     trust_anchors: TrustAnchors

@@ -25,7 +25,7 @@ from strongroom_node.sdk.response import Response
 _NO_MATCHING_ROLE_MESSAGE: Final = "no chain matching all constraints could be found for this login certificate"
 PUBLIC_KEY: Final = "public_key"
 KEY_IDS: Final = "key_ids"
-"""Replaces `PUBLIC_KEY` in the internal data of a token from Vault, and holds the subject and authority key IDs."""
+"""Internal data field with the subject and authority key IDs, which a token from Vault has instead of `PUBLIC_KEY`."""
 
 
 class RoleMatch(NamedTuple):
@@ -128,7 +128,7 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
 def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[RoleMatch]:
     """Return the roles that match a certificate, shortest chain first. Raise BadRequest if no role trusts it.
 
-    Each distinct CA bundle is verified once, however many roles share it. Each takes up to a few milliseconds.
+    Each distinct CA bundle is verified once, however many roles share it, and takes up to a few milliseconds.
     """
     leaf, *intermediates = chain
     chains: dict[str, Chain] = {}

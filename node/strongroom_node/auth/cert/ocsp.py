@@ -78,8 +78,8 @@ class OCSPCache:
 async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now: float, cache_size_max: int) -> bool:
     """Return whether a certificate passes the role's OCSP check.
 
-    The first definite response decides, unless the role requires all servers to agree. Without a definite result,
-    `ocsp_fail_open` decides.
+    The first response with the status good or revoked decides, unless the role requires all servers to agree. If the
+    status cannot be determined, `ocsp_fail_open` decides.
     """
     cache_key = _build_cache_key(role, query.leaf)
     cached = cache.find(cache_key, now)
@@ -162,7 +162,7 @@ def _is_authentic(response: ocsp.OCSPResponse, query: OCSPQuery, now: datetime) 
     delegates = [
         certificate for certificate in response.certificates[:_DELEGATES_MAX] if _is_delegate(certificate, trusted, now)
     ]
-    return any(_has_signed(certificate, response) for certificate in (*trusted, *delegates))
+    return any(_has_signed_response(certificate, response) for certificate in (*trusted, *delegates))
 
 
 def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime) -> bool:
@@ -170,9 +170,9 @@ def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certifica
         usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
         return False
-    is_unexpired = certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
+    is_within_validity = certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
     return (
-        is_unexpired
+        is_within_validity
         and ExtendedKeyUsageOID.OCSP_SIGNING in usages
         and any(_has_issued(issuer, certificate) for issuer in trusted)
     )
@@ -186,7 +186,7 @@ def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
     return True
 
 
-def _has_signed(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> bool:
+def _has_signed_response(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> bool:
     key, algorithm = certificate.public_key(), response.signature_hash_algorithm
     if algorithm is None or algorithm.digest_size < hashes.SHA256.digest_size:
         return False

@@ -21,7 +21,7 @@ CRL_BYTES_MAX: Final = 4 << 20
 """Maximum size of a CRL, about 100,000 entries. Its stored form must fit into one storage value of 1 MiB."""
 
 REFRESH_SECONDS_MAX: Final = 3600.0
-"""CAs publish a new CRL long before the previous one expires."""
+"""Maximum interval between fetches of a CRL. CAs publish a new CRL long before the previous one expires."""
 
 _CRL_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeName, x509.CRLNumber, x509.FreshestCRL)
 _ENTRY_EXTENSIONS: Final = (x509.CRLReason, x509.InvalidityDate)
@@ -47,7 +47,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     text, url = str(request.get("crl", "")), str(request.get("url", ""))
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
-    crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch(engine, url)
+    crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch_crl(engine, url)
     await CRLS.change(engine, request, lambda _stored_crl, _request: crl)
     return build_empty_response(_UNVERIFIED_CRL_WARNING) if crl.url and crl.is_unverified else None
 
@@ -55,14 +55,14 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
 async def refresh_crls(engine: CertEngine) -> float:
     """Fetch the CRLs that are due. If a fetch fails, keep the stored CRL and retry in a minute.
 
-    Return when the next one is due.
+    Return the time at which the next fetch is due.
     """
     now = engine.system.now()
     for name, stored_crl in engine.load_crls().items():
         if not stored_crl.url or now < engine.crl_refresh_times.get(name, 0.0):
             continue
         try:
-            fetched_crl = await _fetch(engine, stored_crl.url)
+            fetched_crl = await _fetch_crl(engine, stored_crl.url)
             crl = _select_replacement(fetched_crl, stored_crl)
         except BadRequest as error:
             _log.warning("CRL fetch failed", mount=engine.mount.path, crl=name, reason=error.messages[0])
@@ -82,8 +82,9 @@ async def refresh_crls(engine: CertEngine) -> float:
 def _select_replacement(crl: StoredCRL, stored_crl: StoredCRL) -> StoredCRL:
     """Return what to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
 
-    A CRL from a takeover has no issuer to compare with, and only a shared serial shows that a verified CRL is from the
-    same CA. Any other CRL may only add serial numbers to it.
+    A stored CRL from a takeover has no issuer to compare with. Only a verified CRL replaces it, and if the stored CRL
+    lists serial numbers, the two must share one, which shows that they are from the same CA. Any other fetched CRL
+    only adds its serial numbers to the stored CRL.
     """
     if stored_crl.issuer:
         _require_newer(crl, stored_crl)
@@ -108,7 +109,7 @@ def _require_newer(crl: StoredCRL, stored_crl: StoredCRL) -> None:
         raise BadRequest("the CRL is older than the stored one")
 
 
-async def _fetch(engine: CertEngine, url: str) -> StoredCRL:
+async def _fetch_crl(engine: CertEngine, url: str) -> StoredCRL:
     try:
         response = await send_request("GET", url, bytes_max=CRL_BYTES_MAX)
     except WebRequestFailed as error:

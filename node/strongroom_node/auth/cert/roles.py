@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
 CERTIFICATES_MAX: Final = 64
-"""Limit per role. Every login searches these certificates."""
+"""Maximum number of certificates in each PEM bundle of a role. Every login searches the trusted certificates."""
 
 _FIELDS: Final[dict[str, Field]] = {
     "certificate": Text("Trusted CA certificates, or a single client certificate, in PEM.", common=True, syntax="file"),

@@ -49,7 +49,7 @@ class TrustAnchors:
         """Return the chain from a client certificate to a trust anchor, including both. Raises CertificateUntrusted.
 
         Only one of the client's `intermediates` is tried per subject, because a client could send
-        many that sign each other. One issued directly by a trust anchor is preferred.
+        many that sign each other. An intermediate that a trust anchor issued directly is preferred.
         """
         if not leaf.not_valid_before_utc <= now <= leaf.not_valid_after_utc:
             raise CertificateUntrusted("certificate has expired or is not yet valid")

@@ -46,7 +46,7 @@ def check_location(role: Role, zone: str) -> None:
 
 
 def check_instance(role: Role, claims: InstanceClaims, instance: Instance) -> None:
-    """Raise BadRequest unless the instance is the token's, is not stopped, and has the role's labels."""
+    """Raise BadRequest unless the instance has the ID in the token, is not stopped, and has the role's labels."""
     if instance.id != claims.instance_id:
         raise BadRequest(f'instance "{claims.instance_name}" has been replaced since the token was issued')
     if instance.status not in _LIVE_STATUSES:

@@ -17,7 +17,10 @@ from strongroom_node.sdk.web import parse_base_url
 _ALIAS_CHOICES: Final = {"iam_alias": (ROLE_ID, "unique_id"), "gce_alias": (ROLE_ID, "instance_id")}
 _METADATA_CHOICES: Final = {"iam_metadata": IAM_METADATA, "gce_metadata": GCE_METADATA}
 _GOOGLE_ORIGIN: Final = re.compile(r"https://([a-z0-9-]+\.)+googleapis\.com(:443)?", re.ASCII | re.IGNORECASE)
-"""Includes the names for Private Google Access and Private Service Connect. A path could select another API."""
+"""Matches the origins of Google's APIs, including those for Private Google Access and Private Service Connect.
+
+A URL with a path does not match, because the path could select another API.
+"""
 _KEY_FIELDS: Final = {
     "client_email": Text("Service account of the configured key."),
     "client_id": Text("Unique ID of the key's service account."),

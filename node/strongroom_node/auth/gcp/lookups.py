@@ -31,8 +31,8 @@ async def fetch_account(engine: GCPAuthEngine, subject: TokenSubject) -> Service
 async def fetch_instance_account(engine: GCPAuthEngine, subject: TokenSubject, project: str) -> ServiceAccount:
     """Read the service account of an instance in a project. Raises CloudError.
 
-    Vault documents `roles/compute.viewer` as sufficient for gce roles, and it cannot read service accounts. Without
-    that permission, the account is as Google's token describes it.
+    Vault documents `roles/compute.viewer` as sufficient for gce roles, but that IAM role cannot read service
+    accounts. If the read is forbidden, build the account from the claims of the identity token.
     """
     try:
         return await gcp_iam.fetch_account(engine.gcp, engine.locate_account(subject.email or subject.account, project))
@@ -48,7 +48,7 @@ def _build_compute_url(engine: GCPAuthEngine, claims: InstanceClaims, *segments:
 
 
 async def fetch_instance(engine: GCPAuthEngine, claims: InstanceClaims) -> Instance:
-    """Read the instance that has the token's name. Raises CloudError."""
+    """Read the instance that the token's claims name. Raises CloudError."""
     url = _build_compute_url(engine, claims, "zones", claims.zone, "instances", claims.instance_name)
     operation, query = f"read the instance {claims.instance_name}", {"fields": "id,status,labels"}
     return convert_response(await engine.gcp.call("GET", url, operation=operation, query=query), Instance)

@@ -15,7 +15,7 @@ ROLE_ID: Final = "role_id"
 
 JWT_TTL_SECONDS_DEFAULT: Final = 900.0
 JWT_TTL_SECONDS_MAX: Final = 3600.0
-"""The lifetime of the tokens that Google signs."""
+"""Upper limit of `max_jwt_exp`. It equals the lifetime of the tokens that Google signs."""
 
 IAM_METADATA: Final = ("project_id", "role", "service_account_id", "service_account_email")
 GCE_METADATA: Final = (

@@ -27,7 +27,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
 
 GROUPS_MAX: Final = 32
-"""A login may need two calls for each instance group."""
+"""Maximum number of bound instance groups in a role. A login may need two calls for each group."""
 LABELS_MAX: Final = 64
 """GCP's limit on the labels of an instance."""
 

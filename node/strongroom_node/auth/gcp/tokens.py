@@ -97,7 +97,7 @@ async def verify_token(engine: GCPAuthEngine, jwt: str, role_name: str, role: Ro
         await verify_with_key_sets(token, [engine.google_keys], _ALGORITHMS)
         subject = _read_google_claims(claims)
     else:
-        # The account chooses every claim of a token that it signs, so only `sub` counts, which selected the key.
+        # The account chooses every claim of a token that it signs, so trust only `sub`, which selected the key.
         if token.verify_claims([await engine.fetch_account_key(account, token.key_id)], _ALGORITHMS) is None:
             raise build_validation_error("the signature is not an RS256 signature by the subject's key")
         subject = TokenSubject(account)

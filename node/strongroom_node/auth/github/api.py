@@ -19,7 +19,10 @@ BASE_URL: Final = "https://api.github.com/"
 PAGE_SIZE: Final = 100
 """GitHub's maximum page size."""
 PAGES_MAX: Final = 20
-"""No user is in 2,000 teams. Without this limit, a server that always links a next page would stall a login forever."""
+"""Maximum number of pages to fetch for one list. No user is in 2,000 teams.
+
+Without this limit, a server that always links a next page would stall a login forever.
+"""
 
 _TOKEN: Final = re.compile(r"[!-~]{1,512}")
 
@@ -115,7 +118,7 @@ def _check_status(response: web.WebResponse) -> None:
 
 
 def _is_rate_limited(response: web.WebResponse) -> bool:
-    """Return whether the response is a rate limit error. Sometimes only the message indicates that."""
+    """Return whether the response is a rate limit error. Some have no header and say so only in the body."""
     has_limit_header = response.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in response.headers
     return response.status == 429 or (
         response.status == 403 and (has_limit_header or b"rate limit" in response.body.lower())

@@ -27,12 +27,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def is_valid_map_key(name: str) -> bool:
-    """Return whether a string is a valid login or team slug. A team's display name often is not."""
+    """Return whether a string is a valid GitHub username or team slug. A team's display name often is not."""
     return _KEY.fullmatch(name) is not None
 
 
 def validate_key(name: str) -> str:
-    """Return a login or team slug unchanged. Raise UnsupportedPath if it is invalid."""
+    """Return a GitHub username or team slug unchanged. Raise UnsupportedPath if it is invalid."""
     if not is_valid_map_key(name):
         raise UnsupportedPath
     return name

@@ -11,7 +11,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 
-def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path, ...]:
+def _declare_map_paths(name: str, records: Records[str], key_help: str) -> tuple[Path, ...]:
     async def read(engine: GitHubEngine, request: Request) -> Response | None:
         value = records.find(engine, request)
         return None if value is None else Response(data={"key": request.fields["key"], "value": value})
@@ -19,7 +19,7 @@ def _declare_map_paths(name: str, records: Records[str], key: str) -> tuple[Path
     list_path, item_path = records.paths(
         f"map/{name}/{{key}}",
         fields={
-            "key": Name(f'{key} "{DEFAULT_KEY}" applies to every member.'),
+            "key": Name(f'{key_help} "{DEFAULT_KEY}" applies to every member.'),
             "value": Text("Comma-separated list of policies.", values_from="/sys/policies/acl", label="Policies"),
         },
         read=read,

@@ -63,7 +63,7 @@ def find_claim(claims: Claims, name: str) -> Any:
 
 
 def with_claim(claims: Claims, name: str, value: Any) -> Claims:
-    """Return a copy of the claims in which `find_claim` returns a value for a name or JSON pointer."""
+    """Return a copy of the claims with one claim set to `value`. `name` may be a JSON pointer, as in `find_claim`."""
     if not name.startswith("/"):
         return {**claims, name: value}
     copy = parent = dict(claims)

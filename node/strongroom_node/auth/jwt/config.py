@@ -22,7 +22,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 KEY_SOURCE_FIELDS: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
 PUBLIC_KEYS_MAX: Final = 100
 JWKS_PAIRS_MAX: Final = 64
-"""A token with an unknown key is tried against every key set."""
+"""Maximum number of `jwks_pairs`. A token with an unknown key is tried against every key set."""
 _PROVIDERS: Final = ("", "azure", "gsuite", "ibmisam", "secureauth")
 _log = structlog.get_logger("jwt")
 
@@ -73,13 +73,13 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
 def validate_config(config: Config) -> None:
     """Raise BadRequest for configuration errors that can be detected without calling the provider."""
     _check_key_source(config)
-    _check_client(config)
+    _check_oidc_client(config)
     if config.provider not in _PROVIDERS:
         raise BadRequest(f"unsupported provider in provider_config: use one of {', '.join(filter(None, _PROVIDERS))}")
 
 
 async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]:
-    """Return warnings about keys that have no effect. Raises BadRequest."""
+    """Validate `provider_config`, and return warnings about its unused settings. Raises BadRequest."""
     try:
         settings = parse_provider_config(config)
         if isinstance(settings, GoogleSettings) and (settings.fetch_groups or settings.fetch_user_info):
@@ -116,7 +116,7 @@ def _check_key_source(config: Config) -> None:
             raise BadRequest(f'invalid jwt_supported_algs: unsupported signing algorithm "{name[:32]}"')
 
 
-def _check_client(config: Config) -> None:
+def _check_oidc_client(config: Config) -> None:
     if bool(config.oidc_client_id) != bool(config.oidc_client_secret):
         raise BadRequest("both 'oidc_client_id' and 'oidc_client_secret' must be set for OIDC")
     if config.oidc_client_id and not config.oidc_discovery_url:
@@ -148,7 +148,7 @@ _INTERNAL_JWKS_HINT: Final = (
     ": its jwks_uri points to an internal address, which only an operator may configure; set "
     "jwks_url and jwks_ca_pem instead of oidc_discovery_url"
 )
-"""This happens with Kubernetes, whose API server advertises its cluster-internal address."""
+"""Error hint for an internal `jwks_uri`, such as the cluster-internal address that Kubernetes advertises."""
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -51,14 +51,17 @@ class TokenIssuer:
             return claims
         return await verify_with_key_sets(token, self._key_sets, algorithms)
 
-    async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
+    async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_caller_supplied: bool) -> Claims:
         """Add user data from the provider's directory to the claims, for `bound_claims`.
 
-        Raise BadRequest on failure.
+        `is_caller_supplied` means that the login request supplied `access_token`, so that token may belong to another
+        user. Raise BadRequest on failure.
         """
         try:
             if self._entra is not None:
-                return await self._entra.extend_claims(claims, role, access_token, is_callers_token=is_callers_token)
+                return await self._entra.extend_claims(
+                    claims, role, access_token, is_caller_supplied=is_caller_supplied
+                )
             if self._google is not None:
                 return await self._google.extend_claims(claims, role)
         except WebRequestFailed as error:

@@ -35,7 +35,7 @@ _GRAPH_HOST_BY_ISSUER: Final = {
 
 
 class EntraSettings(msgspec.Struct, frozen=True):
-    """With `fetch_groups`, groups always come from Graph, not only after an overage."""
+    """The `provider_config` settings. With `fetch_groups`, groups come from Graph even without an overage claim."""
 
     fetch_groups: bool = False
 
@@ -52,12 +52,12 @@ class EntraDirectory:
         self._settings = settings
         self._tls = tls
 
-    async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_callers_token: bool) -> Claims:
+    async def extend_claims(self, claims: Claims, role: Role, access_token: str, *, is_caller_supplied: bool) -> Claims:
         """Return the claims with the user's groups from Graph, if they are needed. Raises WebRequestFailed."""
         if not role.groups_claim:
             return claims
         if self._settings.fetch_groups:
-            url = _build_user_url(claims, is_callers_token=is_callers_token)
+            url = _build_user_url(claims, is_caller_supplied=is_caller_supplied)
         elif find_claim(claims, role.groups_claim) is not None or not (
             url := _read_overage_url(claims, role.groups_claim)
         ):
@@ -72,14 +72,15 @@ class EntraDirectory:
         return with_claim(claims, role.groups_claim, groups.value)
 
 
-def _build_user_url(claims: Claims, *, is_callers_token: bool) -> str:
+def _build_user_url(claims: Claims, *, is_caller_supplied: bool) -> str:
     """Return the URL of the user's memberships.
 
-    A caller could send another user's access token, so then `/me` would grant that user's groups.
+    Use `/me` only with an access token that came from the provider. A caller could supply another user's access token,
+    and `/me` would then grant that user's groups.
     """
     issuer_host = str(claims.get("iss", "")).removeprefix("https://").partition("/")[0]
     graph_url = GRAPH_URLS[_GRAPH_HOST_BY_ISSUER.get(issuer_host, "graph.microsoft.com")]
-    if not is_callers_token:
+    if not is_caller_supplied:
         return f"{graph_url}/v1.0/me/getMemberObjects"
     object_id = claims.get("oid")
     if not isinstance(object_id, str) or not object_id:

@@ -22,11 +22,11 @@ from strongroom_node.sdk.web import WebRequestFailed
 
 LOGIN_FAILED_PREFIX: Final = "Vault login failed."
 VERIFICATION_FAILED_PREFIX: Final = "Token verification failed."
-"""Vault's browser pages match these strings."""
+"""Prefixes of error messages. Vault's browser pages match both strings."""
 STATE_EXPIRED_MESSAGE: Final = f"{LOGIN_FAILED_PREFIX} Expired or missing OAuth state."
 
 ERROR_CHARACTERS_MAX: Final = 40
-"""The longest OAuth error code that is shown. Those of the specifications are shorter."""
+"""Maximum length of an OAuth error code in a message. The standard error codes are shorter."""
 
 _log = structlog.get_logger("jwt")
 
@@ -88,8 +88,8 @@ async def redeem_code(
 async def build_login(
     engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, id_claims: Claims, access_token: str
 ) -> Login:
-    """Add the directory's claims to verified ones, and check them against the role. Raises BadRequest."""
-    id_claims = await issuer.extend_claims(id_claims, role, access_token, is_callers_token=False)
+    """Add directory data to verified claims, check them against the role, and build the login. Raises BadRequest."""
+    id_claims = await issuer.extend_claims(id_claims, role, access_token, is_caller_supplied=False)
     engine.require_unchanged(issuer, pending_login.role, role)
     if role.verbose_oidc_logging:
         _log.debug("claims of an oidc login", role=pending_login.role, names=sorted(id_claims))

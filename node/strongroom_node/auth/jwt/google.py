@@ -29,13 +29,16 @@ _SCOPES: Final = tuple(f"https://www.googleapis.com/auth/admin.directory.{kind}.
 LOOKUP_TIMEOUT_SECONDS: Final = 50.0
 """Total timeout for the directory requests of one login. Vault's CLI waits 60 s."""
 GROUP_REQUESTS_MAX: Final = 1000
-"""Limit per login; finding each group's parents takes one request. Google's default quota is 2,400 a minute."""
+"""Maximum number of `groups.list` requests per login.
+
+Finding each group's parents takes one request. Google's default quota is 2,400 a minute.
+"""
 
 T = TypeVar("T")
 
 
 class GoogleSettings(msgspec.Struct, frozen=True):
-    """The keys of `provider_config`. `gsuite_service_account` is a key file's path or its content."""
+    """The `provider_config` settings. `gsuite_service_account` is a key file's path or its content."""
 
     gsuite_service_account: str = ""
     gsuite_admin_impersonate: str = ""
@@ -76,7 +79,7 @@ class _User(msgspec.Struct, rename="camel"):
 
 
 def require_key_access(settings: GoogleSettings, system: SystemView) -> None:
-    """Raise BadRequest if the key would come from a file or the environment of a node that the mount may not use."""
+    """Raise BadRequest if the key is not inline and the mount may not use the node's files or environment."""
     if not settings.gsuite_service_account.lstrip().startswith("{"):
         system.require_host_identity("set gsuite_service_account to the content of the JSON key")
 
@@ -137,7 +140,10 @@ class GoogleDirectory:
         return claims
 
     async def _list_groups(self, user: str) -> list[str]:
-        """Search breadth first, so that each group is visited once, at its lowest depth, even in a cycle."""
+        """Return the emails of the user's groups, and of their ancestors up to `groups_recurse_max_depth`.
+
+        The search is breadth first, so that each group is visited once, at its lowest depth, even in a cycle.
+        """
         groups: dict[str, None] = {}
         queries = deque([(user, 0, "")])
         for _ in range(GROUP_REQUESTS_MAX):

@@ -26,7 +26,7 @@ async def login(engine: JWTEngine, request: Request) -> Response | None:
     expected = ExpectedClaims(issuer.config.bound_issuer, role.bound_subject, role.bound_audiences)
     claims.validate_claims(verified_claims, expected, role, engine.system.now())
     access_token = request.get("distributed_claim_access_token", "").strip()
-    extended_claims = await issuer.extend_claims(verified_claims, role, access_token, is_callers_token=True)
+    extended_claims = await issuer.extend_claims(verified_claims, role, access_token, is_caller_supplied=True)
     engine.require_unchanged(issuer, name, role)
     return Response(login=claims.build_login(extended_claims, name, role, issuer.config.provider))
 

@@ -71,7 +71,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
 
 async def handle_callback(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a login from the provider's redirect. Each state can be used only once."""
-    if _is_direct(engine, request):
+    if _is_direct_mode(engine, request):
         return await polling.handle_direct_callback(engine, request)
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
@@ -92,7 +92,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     issuer = engine.require_issuer()
     if issuer.config.oidc_response_mode != "form_post":
         raise UnsupportedOperation(verbs=["GET"])
-    if _is_direct(engine, request):
+    if _is_direct_mode(engine, request):
         return await polling.handle_direct_callback(engine, request)
     pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
     if not role.token.allows_address(request.remote_address):
@@ -107,7 +107,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
     return Response(raw=EncodedResponse(200, b"Return to your terminal to finish the login.\n", "text/plain"))
 
 
-def _is_direct(engine: JWTEngine, request: Request) -> bool:
+def _is_direct_mode(engine: JWTEngine, request: Request) -> bool:
     pending_login = exchange.find_state(engine, request)
     return pending_login is not None and pending_login.callback_mode == DIRECT
 

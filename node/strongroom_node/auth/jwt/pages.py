@@ -11,7 +11,7 @@ _HEAD: Final = (
     '<meta name="viewport" content="width=device-width"><title>Login</title>'
 )
 HEADERS: Final = {"X-Frame-Options": "DENY"}
-"""In a frame, another site could trick the user into a click on the confirmation."""
+"""Response headers of every page. They forbid framing, to prevent clickjacking of the confirmation button."""
 
 
 def build_message_page(status: int, text: str) -> Response:

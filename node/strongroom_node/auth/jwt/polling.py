@@ -1,4 +1,4 @@
-"""OIDC logins whose client polls for the token, because the browser cannot reach it.
+"""OIDC logins whose client polls for the token, because the browser cannot reach the client.
 
 In the `direct` mode, the provider redirects the browser to the server. The `device` mode is RFC 8628. As in the
 `client` mode, nothing is stored until the provider has confirmed the user, and any active node can continue a login.
@@ -21,11 +21,11 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import WebRequestFailed
 
 POLL_INTERVAL_SECONDS: Final = 5
-"""The default of RFC 8628, section 3.2."""
+"""Default interval between a client's polls (RFC 8628, section 3.2)."""
 
 PENDING: Final = "authorization_pending"
 SLOW_DOWN: Final = "slow_down"
-"""A client polls again if the error ends with one of these."""
+"""Error codes of RFC 8628. A client polls again if the error message ends with `PENDING` or `SLOW_DOWN`."""
 
 
 class ConfirmedLogin(msgspec.Struct, frozen=True):
@@ -95,8 +95,8 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
 def _derive_confirmation(issuer: TokenIssuer, pending_login: OAuthState, code: str, id_token: str) -> str:
     """Derive the value that the confirmation page submits.
 
-    The client composes the link that the user opens. With a value that it could predict, and a provider that allows
-    parameters in a redirect URI, it could skip the page.
+    The client composes the link that the user opens. If the client could predict this value, and the provider
+    allowed parameters in a redirect URI, the client could make the browser skip the confirmation page.
     """
     callback = pending_login.id + f"{code} {id_token}".encode(errors="replace")
     return state.derive_secret(issuer.config.state_key, "confirmation", callback)

@@ -14,10 +14,10 @@ from strongroom_node.sdk.jwt.jws import parse_jwks
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
 
-WELL_KNOWN: Final = "/.well-known/openid-configuration"
+DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 
 DEVICE_CODE_BYTES_MAX: Final = 4096
-"""A device code must fit in an OAuth state. The longest known codes, Entra ID's, have about 1,000 bytes."""
+"""Maximum size of a device code, which must fit in an OAuth state. The longest known (Entra ID) is about 1 KB."""
 
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
 
@@ -35,7 +35,10 @@ class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to a device authorization request (RFC 8628, section 3.2). Google writes `url` for `uri`."""
+    """The response to a device authorization request (RFC 8628, section 3.2).
+
+    Google's field names have `url` instead of `uri`.
+    """
 
     device_code: str
     user_code: str
@@ -66,7 +69,9 @@ class ProviderClient:
     def __init__(self, config: Config) -> None:
         """Prepare the discovery URL and the TLS context, without sending a request."""
         self._config = config
-        self._discovery_url = config.oidc_discovery_url.rstrip("/") + WELL_KNOWN if config.oidc_discovery_url else ""
+        self._discovery_url = (
+            config.oidc_discovery_url.rstrip("/") + DISCOVERY_PATH if config.oidc_discovery_url else ""
+        )
         ca_pem = config.oidc_discovery_ca_pem if self._discovery_url else config.jwks_ca_pem
         uses_remote_keys = not config.jwt_validation_pubkeys
         self.tls: ssl.SSLContext | None = create_tls_context(ca_pem) if ca_pem and uses_remote_keys else None

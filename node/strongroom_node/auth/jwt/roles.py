@@ -20,7 +20,7 @@ VERBOSE_LOGGING_WARNING: Final = (
 )
 
 _CALLBACK_MODE_FORMAT: Final = 4
-"""An older node ignores `callback_mode`, and drops it when it updates the role."""
+"""The storage format that `callback_mode` needs. An older node ignores the field, and drops it in a role update."""
 
 _LEEWAY_HELP: Final = "How long a token is valid {}; 0 for 150 seconds, negative for no leeway."
 _FIELDS: Final[dict[str, Field]] = {

@@ -20,11 +20,12 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 STATE_TTL_SECONDS: Final = 600
-"""Same value as in Vault; long enough to enter a password, find a phone and pass MFA."""
+"""How long a user has to complete a login, as in Vault: enough to enter a password, find a phone and pass MFA."""
 STATES: Final = "state/"
-"""`state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`: empty once completed, else the posted ID token.
+"""Storage prefix of login records, whose keys are `state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`.
 
-With the suffix `.result`, a direct login that waits for its client.
+The value is empty once the login is completed. Before that, it is the ID token that was posted, if any. A key with the
+suffix `.result` holds a direct login that waits for its client's next poll.
 """
 STATE_CHARACTERS_MAX: Final = 8192
 PAGE_SIZE: Final = 256
@@ -32,7 +33,7 @@ PAGE_SIZE: Final = 256
 _ID_BYTES: Final = 16
 _MAC_BYTES: Final = 32
 _NONCE: Final = bytes(12)
-"""Each login has its own key, which encrypts one message."""
+"""The AES-GCM nonce for device codes. It can be constant, because each login's key encrypts only one message."""
 
 
 class OAuthState(msgspec.Struct, frozen=True, array_like=True):
@@ -45,7 +46,7 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     client_nonce: str
     callback_mode: str = CLIENT
     client_address: str = ""
-    """Where a direct login was started, for the user to confirm."""
+    """The address of the client that started a direct login, which the confirmation page shows."""
     encrypted_device_code: bytes = b""
 
     @property

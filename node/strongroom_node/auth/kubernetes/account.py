@@ -20,7 +20,7 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.globs import matches_any
 
 TOKEN_CHARACTERS_MAX: Final = 1 << 14
-"""Several times the size of a token with long names and many audiences."""
+"""Maximum length of a token: several times that of a token with long names and many audiences."""
 LEEWAY_SECONDS: Final = 60.0
 """Allowance for clock skew, as in Vault."""
 ISSUER_DEFAULT: Final = "kubernetes/serviceaccount"
@@ -78,7 +78,7 @@ def validate_token(token: str, role: Role, config: Config, now: float) -> Servic
     Without `pem_keys` the signature is not verified, so the account is authenticated only after the TokenReview.
     """
     claims = _read_claims(token)
-    if config.pem_keys and not _is_signed(token, config.pem_keys):
+    if config.pem_keys and not _has_valid_signature(token, config.pem_keys):
         raise PermissionDenied
     audiences = (claims.aud,) if isinstance(claims.aud, str) else claims.aud
     if claims.exp is not None and now > claims.exp + LEEWAY_SECONDS:
@@ -119,7 +119,7 @@ def _read_claims(token: str) -> _Claims:
 
 
 def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAccount:
-    """Return the account if its names are valid in Kubernetes. They are used in aliases and URLs."""
+    """Return the token's account. Raise PermissionDenied for an invalid name or UID, which aliases and URLs use."""
     account = ServiceAccount(
         claims.legacy_namespace, claims.legacy_name, claims.legacy_uid, claims.legacy_secret_name, audiences
     )
@@ -131,7 +131,7 @@ def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAcco
     return account
 
 
-def _is_signed(token: str, pem_keys: tuple[str, ...]) -> bool:
+def _has_valid_signature(token: str, pem_keys: tuple[str, ...]) -> bool:
     """Return whether one of the keys verifies the signature. A key of the wrong type counts as a mismatch."""
     for pem in pem_keys:
         try:

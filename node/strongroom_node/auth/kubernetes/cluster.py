@@ -20,7 +20,7 @@ _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 def build_client(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
     """Return an API client. It uses the caller's token if neither the configuration nor the pod provides one.
 
-    Only a mount of the root namespace gets the pod's credentials: a tenant could have its token sent to any host.
+    Only a mount of the root namespace gets the pod's credentials: a tenant could send the pod's token to any host.
     """
     may_use_pod = config.allow_local_ca_jwt and namespace.is_root
     client = create_client(

@@ -10,7 +10,7 @@ from strongroom_node.sdk.kubernetes.client import build_base_url
 from strongroom_node.sdk.request import Request
 
 PEM_KEYS_MAX: Final = 32
-"""A cluster signs with one key, or two during a rotation. Every login may try all configured keys."""
+"""Maximum number of `pem_keys`. A login may try them all; a cluster signs with one, or two during a rotation."""
 
 
 def _describe_config(config: Config) -> dict[str, Any]:

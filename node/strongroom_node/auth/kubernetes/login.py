@@ -26,7 +26,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 RENEWAL_CHECK_TIMEOUT_SECONDS: Final = 3.0
-"""A renewal succeeds without the API server, so it does not wait long for one that is unreachable."""
+"""Timeout for verifying the service account in a renewal. It is short, because the renewal succeeds on a timeout."""
 _JWT_KEY = "jwt"
 _log = structlog.get_logger("kubernetes")
 

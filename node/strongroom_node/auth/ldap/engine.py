@@ -66,12 +66,12 @@ class LDAPEngine(Engine):
         return self._directory
 
     async def close(self) -> None:
-        """Close idle connections. Those in use close soon after their login finishes."""
+        """Close idle connections. Connections in use close soon after their login finishes."""
         if self._directory is not None:
             self._directory.close()
 
     def find_mappings(self, records: Records[PolicyMapping], name: str) -> dict[str, PolicyMapping]:
-        """Return the mappings of a user or group by storage key. The name may be any that a directory allows."""
+        """Return the mappings of a user or group by storage key. The name may contain any character."""
         key = encode_key_segment(name)
         keys = records.keys(self, self.view, key) if len(key) <= _KEY_CHARACTERS_MAX else []
         return {records.prefix + key: mapping for key in keys if (mapping := records.get(self.view, key)) is not None}
@@ -82,7 +82,7 @@ class LDAPEngine(Engine):
 
     @property
     def tells_case(self) -> bool:
-        """Return whether user and group names are case-sensitive. The SDK fixes this property's name."""
+        """Return whether user and group names are case-sensitive. The SDK dictates this property's name."""
         return self.get_config().settings.case_sensitive_names
 
     def normalize_name(self, name: str) -> str:

@@ -99,9 +99,9 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
 
 
 async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
-    """Return the equivalent spellings of a name if the directory finds the same entry under another one.
+    """Return the equivalent spellings of a name if a search for a variant finds the user's own entry, otherwise ().
 
-    Active Directory treats `weiß` and `weiss` as one user. In OpenLDAP they are two, who must not share policies.
+    Active Directory treats `weiß` and `weiss` as one user. In OpenLDAP they are two users and must not share policies.
     """
     spellings = list_equivalent_spellings(username)
     variant_entry = await _find_user(connection, settings, spellings[1]) if len(spellings) > 1 else None
@@ -228,12 +228,12 @@ async def _resolve_alias_names(
         if is_dn or not can_see_other_users
         else await _search_users(connection, settings, f"({settings.userattr}={filters.escape(names[0])})")
     )
-    is_unique = len(matching_entries) == 1  # no result is inconclusive: there may be hidden duplicates
+    is_unique = len(matching_entries) == 1  # an empty result proves nothing: there may be hidden duplicates
     return (names[0], (entry.dn,)) if is_unique else (entry.dn, (names[0],))
 
 
 def _restore_accents(settings: Settings, names: list[str], username: str) -> str:
-    """Return the login name with the accents that it has in the directory, so that both map to one entity.
+    """Return the login name with the accents that it has in the directory, so that both spellings share an entity.
 
     Only the attribute by which the user was found is considered, because a user named José may log in as `jose`.
     """
@@ -286,9 +286,10 @@ async def _fetch_token_groups(connection: Connection, settings: Settings, dn: st
 
 
 def _extract_group_names(entry: Entry, settings: Settings, user_dn: str) -> list[str]:
-    """Return a group's names: its `groupattr` values, or their CNs if they are DNs as in memberOf, else its own CN.
+    """Return a group's names: its `groupattr` values, each reduced to its CN if it is a DN, as in memberOf.
 
-    The last fallback is skipped if `groupfilter` matched the user's own entry, because it would yield the user's name.
+    An entry without `groupattr` values is named by the CN of its own DN. That fallback is skipped if `groupfilter`
+    matched the user's own entry, because it would yield the user's name.
     """
     values = entry.texts(settings.groupattr)
     if not values and entry.dn.lower() == user_dn.lower():

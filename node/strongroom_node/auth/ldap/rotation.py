@@ -77,10 +77,10 @@ async def _bind_and_find_account(connection: Connection, config: Config) -> tupl
     """
     account = config.settings.binddn
     password = await bind_search_account(connection, config, try_pending_password_first=True)
-    dns = None if "=" in account else await find_domain_accounts(connection, account)
-    if dns is not None and len(dns) != 1:
+    account_dns = None if "=" in account else await find_domain_accounts(connection, account)
+    if account_dns is not None and len(account_dns) != 1:
         raise BadRequest(f'no unique entry in the domain matches "{account}"; set binddn to the account\'s DN')
-    return password, dns[0] if dns else account
+    return password, account_dns[0] if account_dns else account
 
 
 async def _store_passwords(engine: LDAPEngine, expected_bindpass: str, bindpass: str, next_bindpass: str) -> None:

@@ -22,9 +22,9 @@ from strongroom_node.sdk.api import (
 T = TypeVar("T")
 
 GROUP_PAGES_MAX: Final = 50
-"""Stops a server that always links a next page."""
+"""Maximum number of pages of a user's groups. It ends the loop if a server always links a next page."""
 RESPONSE_BYTES_MAX: Final = 8 << 20
-"""Okta may return all groups of a user in one page, with about 1 KB for each."""
+"""Maximum size of a response. Okta may return all groups of a user in one page, with about 1 KB for each."""
 
 AUTHENTICATION_FAILED_MESSAGE: Final = "okta authentication failed"
 

@@ -39,7 +39,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def build_group_key(name: str) -> str:
-    """Encode a group's name, which is case-insensitive."""
+    """Encode a group's name as one case-insensitive segment of a storage key."""
     return encode_key_segment(name.lower())
 
 

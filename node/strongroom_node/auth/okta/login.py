@@ -37,7 +37,7 @@ from strongroom_node.sdk.token_fields import sanitize_policies
 LOGINS_IN_FLIGHT_MAX: Final = 128
 PUSH_POLL_INTERVAL_SECONDS: Final = 1.0
 PUSH_POLLS_MAX: Final = 45
-"""Keeps a login, including its requests to Okta, within the 60-second timeout of Vault's clients."""
+"""Maximum number of polls for a push approval. A login must finish within the 60-second timeout of Vault's clients."""
 
 _AUTHENTICATED_STATES: Final = frozenset({"SUCCESS", "PASSWORD_WARN"})
 _MFA_PENDING_STATES: Final = frozenset({"MFA_REQUIRED", "MFA_ENROLL", "MFA_ENROLL_ACTIVATE"})
@@ -139,8 +139,8 @@ async def _build_login(
 ) -> Login:
     """Build the login of an authenticated user.
 
-    Okta accepts both `ann` and `ann@example.com`. The alias is the full login, so that both reach the same entity and
-    the same MFA enforcement.
+    Okta accepts both `ann` and `ann@example.com`. The alias is the full Okta username, so that both forms reach the
+    same entity and the same MFA enforcement.
     """
     account = transaction.details.user
     if not account.id:

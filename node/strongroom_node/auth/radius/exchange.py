@@ -30,7 +30,7 @@ class RADIUSTimeout(Exception):
 
 
 class _ResponseProtocol(asyncio.DatagramProtocol):
-    """A protocol that waits for one authentic response. `rejection_reason` records why others were rejected."""
+    """A protocol that waits for one authentic response. `rejection_reason` records why none has arrived."""
 
     def __init__(self, request: AuthPacket) -> None:
         self._request = request

@@ -15,8 +15,8 @@ from strongroom_node.sdk.response import Response
 async def login(engine: UserpassEngine, request: Request) -> Response | None:
     """Log in with a username and a password.
 
-    An unknown user and a wrong password produce the same error in the same time. Bound CIDRs are checked last, so that
-    only a caller who knows the password learns of them.
+    An unknown user and a wrong password produce the same error and take equally long. Bound CIDRs are checked last, so
+    that only a caller who knows the password learns of them.
     """
     name = USERS.key(request)
     password = str(request.get("password", ""))

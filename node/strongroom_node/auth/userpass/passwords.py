@@ -6,7 +6,7 @@ from typing import Final
 import bcrypt
 
 COST: Final = 10
-"""Vault's cost: about 50 ms on one core."""
+"""The default bcrypt cost, as in Vault. A hash takes about 50 ms on one core."""
 COST_MAX: Final = 14
 """Maximum cost of an imported hash. A login must not occupy a thread for more than about a second."""
 PASSWORD_BYTES_MAX: Final = 72
@@ -55,8 +55,8 @@ def has_default_cost(password_hash: bytes) -> bool:
 def is_password_correct(password: str, password_hash: bytes | None) -> bool:
     """Return whether the password matches the hash. Take equally long without a hash or for an overlong password.
 
-    Each cost step doubles the time. A cheaper hash is therefore padded with one dummy check at each cost from its own
-    up to the default, which adds up to the time of a default hash.
+    Each cost step doubles the time. The check of a cheaper hash is therefore followed by one dummy check at each cost
+    from that hash's cost to just below the default. Together they take as long as one check at the default cost.
     """
     encoded = password.encode("utf-8", "surrogatepass")
     matches = bcrypt.checkpw(encoded[:PASSWORD_BYTES_MAX], password_hash or DUMMY_HASH)

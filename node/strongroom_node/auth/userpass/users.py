@@ -70,7 +70,7 @@ async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> by
 
 
 def _describe_user(user: User) -> dict[str, Any]:
-    """Describe a user, and mark one that `operator import` created and that has no password yet."""
+    """Return a user in API format. Add `password_set: false` if `operator import` created it without a password."""
     return user.token.describe() | ({"password_set": False} if user.password_hash == DUMMY_HASH else {})
 
 

@@ -93,7 +93,7 @@ def _generate_config(context: Context) -> int:
 
 
 def _list_connection_settings(settings: Settings) -> list[tuple[str, str]]:
-    """Return the other settings that the agent needs to reach the same secrets."""
+    """Return the CLI's TLS and namespace settings, which the agent needs to reach the same secrets."""
     paths = {name: getattr(settings, name) for name in ("ca_cert", "ca_path", "client_cert", "client_key")}
     values = {name: str(Path(path).absolute()) for name, path in paths.items() if path}
     values |= {"namespace": settings.namespace, "tls_server_name": settings.tls_server_name}
@@ -118,8 +118,8 @@ def _build_templates(context: Context) -> Iterator[str]:
                 name = f"{base}_{number}"
             names.add(name)
             is_identifier = field.isascii() and field.isidentifier()
-            value = f"{prefix}.{field}" if is_identifier else f"index {prefix} {_quote(field)}"
-            contents = f"{{{{ with secret {_quote(path)} }}}}{{{{ {value} }}}}{{{{ end }}}}"
+            value = f"{prefix}.{field}" if is_identifier else f"index {prefix} {_quote_json(field)}"
+            contents = f"{{{{ with secret {_quote_json(path)} }}}}{{{{ {value} }}}}{{{{ end }}}}"
             yield _ENV_TEMPLATE_STANZA.format(name=_quote_hcl(name), contents=_quote_hcl(contents))
 
 
@@ -148,13 +148,13 @@ def _walk_secrets(context: Context, directory: KVPath) -> Iterator[KVPath]:
         yield from _walk_secrets(context, child) if name.endswith("/") else (child,)
 
 
-def _quote(text: str) -> str:
+def _quote_json(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
 def _quote_hcl(text: str) -> str:
     """Quote a string for HCL, in which `${` would start an interpolation that keeps its escapes."""
-    return _quote(text).replace("${", "\\u0024{")
+    return _quote_json(text).replace("${", "\\u0024{")
 
 
 GENERATE_CONFIG: Final = Command(

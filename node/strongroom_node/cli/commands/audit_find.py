@@ -13,7 +13,7 @@ from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.times import parse_time_flag
 
 PAGE_ENTRIES_MAX: Final = 1000
-"""The server's maximum per node and response."""
+"""Maximum number of entries that the server returns per node in one response."""
 
 
 def _find_entries(context: Context) -> int:
@@ -84,7 +84,7 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
 
 
 def _have_all_nodes_searched_to(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
-    """Return whether every node has searched back to a time, so that none can still find a newer entry."""
+    """Return whether every node has searched back to `oldest_time`, so that none can still find a newer entry."""
     return all((node["searched_from"] or "") <= oldest_time for node in nodes)
 
 

@@ -90,15 +90,18 @@ def _verify_log(context: Context) -> int:
     if rows:
         cells = [[str(value) for value in row.values()] for row in rows]
         context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
-    for text in [*faults, *_report_other_chains(context, latest_links)]:
+    for text in [*faults, *_describe_missing_chains(context, latest_links)]:
         context.streams.print_stderr(text)
     if not faults:
         context.streams.print_line(f"\nSuccess! {report.records} records verified; none were modified or are missing.")
     return SERVER_ERROR if faults else OK
 
 
-def _report_other_chains(context: Context, latest_links: dict[str, dict[str, Any]]) -> Iterator[str]:
-    """Report other chains of the same devices and nodes. A chain starts when a device is enabled or a spool is lost."""
+def _describe_missing_chains(context: Context, latest_links: dict[str, dict[str, Any]]) -> Iterator[str]:
+    """Yield a message for each chain of the same device and node that the files do not include.
+
+    A new chain starts when a device is enabled or a spool is lost.
+    """
     sources = {(link["node"], link["device"]) for link in latest_links.values()}
     response = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
     for chain, link in (response.data().get("key_info") or {}).items():

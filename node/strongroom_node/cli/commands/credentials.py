@@ -1,4 +1,4 @@
-"""The credentials for a login, and prompting for missing ones."""
+"""Hold the credentials for a login, and prompt for those that are missing."""
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple

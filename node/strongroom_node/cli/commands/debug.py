@@ -130,6 +130,7 @@ def _poll_targets(
 
 
 def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str, Any]:
+    """Return one sample: the response or its errors. Raise CommandFailed if the first query gets no response."""
     now = datetime.now(UTC).isoformat()
     try:
         query = _HEALTH_STATUS_OVERRIDES if path == "sys/health" else None
@@ -164,8 +165,8 @@ def _follow_log(client: SyncClient, file: Path, log_format: str, target_errors: 
 
 def _save_profiles(client: SyncClient, directory: Path, duration_seconds: float, target_errors: dict[str, str]) -> None:
     """Save the server's goroutine, heap and CPU profiles."""
-    seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
-    for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(seconds)})):
+    profile_seconds = int(min(max(duration_seconds, 1.0), _PROFILE_SECONDS_MAX))
+    for name, query in (("goroutine", {}), ("heap", {}), ("profile", {"seconds": str(profile_seconds)})):
         try:
             content = client.call("GET", f"sys/pprof/{name}", query=query).body
         except ClientError as error:

@@ -11,7 +11,7 @@ from strongroom_node.cli.manual_links import list_manual_files, relocate_links
 
 _PACKAGE_DIRECTORY: Final = Path(__file__).resolve().parents[2]
 _SOURCE_ROOTS: Final = (_PACKAGE_DIRECTORY, _PACKAGE_DIRECTORY.parents[1])
-"""The parent of `deploy/` and `docs/` in an installed package, and in a checkout."""
+"""Directories that may contain `deploy/` and `docs/`: the installed package, or the root of a checkout."""
 
 
 def _copy_files(root: Path, target: Path) -> None:

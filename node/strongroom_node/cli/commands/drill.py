@@ -25,13 +25,13 @@ EXIT_FAILED: Final = 1
 SILENCE_SECONDS_MAX: Final = 30
 POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0
-"""Short, because a load balancer may route a poll to the unresponsive node."""
+"""Timeout of one status poll. It is short, because a load balancer may route a poll to the unresponsive node."""
 
 SETTLE_SECONDS: Final = 2.0
 """How long the load continues after the fault, to catch a second election when the drilled node rejoins."""
 
 RECOVERY_SECONDS_MAX: Final = 20.0
-"""Time after the fault for the cluster to serve again: several elections at the slowest Raft timings."""
+"""Maximum wait for the cluster to serve again after the fault: several elections at the slowest Raft timings."""
 
 POLICY: Final = """path "sys/drill" {
   capabilities = ["read", "update", "delete", "sudo"]
@@ -103,7 +103,7 @@ def _plan_and_run(context: Context, client: SyncClient, request: Body) -> int:
         raise CommandFailed(f"Drill rejected: {status['reason']}.")
     _check_capabilities(client, status["mount"])
     try:
-        clients = _choose_clients(context, client, request, status)
+        clients = _create_load_clients(context, client, request, status)
     except ClientError as error:
         raise CommandFailed(f"Error planning the drill: {error}") from error
     plan = {
@@ -147,8 +147,8 @@ def _check_capabilities(client: SyncClient, mount: str) -> None:
         raise CommandFailed(f"The token cannot use the drill's temporary mount. It needs this policy:\n\n{POLICY}")
 
 
-def _choose_clients(context: Context, client: SyncClient, request: Body, status: Body) -> list[SyncClient]:
-    """Create a client for each address of the load. Raises ClientError if a `-via` address does not work."""
+def _create_load_clients(context: Context, client: SyncClient, request: Body, status: Body) -> list[SyncClient]:
+    """Create a client for each address that receives load. Raises ClientError if a `-via` address does not work."""
     client = client.with_settings(timeout_seconds=REQUEST_TIMEOUT_SECONDS, retries_max=0)
     if addresses := context.flags.get_list("via"):
         clients = [client.with_settings(address=address) for address in addresses]

@@ -22,7 +22,7 @@ from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.flags import Flag
 
 READ_TIMEOUT_SECONDS: Final = 45.0
-"""Three times the server's ping interval of 15 seconds."""
+"""Time without data after which the connection counts as broken: three of the server's 15-second ping intervals."""
 
 RETRY_DELAY_SECONDS: Final = 0.5
 RETRIES_MAX: Final = 120
@@ -30,7 +30,7 @@ RETRIES_MAX: Final = 120
 
 _POSITION_HEADER: Final = "X-Strongroom-Event-Position"
 _FINAL_CLOSE_CODES: Final = frozenset({4403, 4410})
-"""The token is no longer authorized, or the server cannot resume from the position."""
+"""WebSocket close codes that allow no retry: the token lost access, or the server cannot resume from the position."""
 
 _READ_BYTES: Final = 64 << 10
 
@@ -40,7 +40,7 @@ class _SubscriptionInterrupted(Exception):
 
 
 class _Subscriber:
-    """Subscribes repeatedly, each time after the last event or ping that it received."""
+    """A subscriber that tracks the position of the last event or ping, so that a new connection resumes there."""
 
     def __init__(self, client: SyncClient, event_type: str, query: dict[str, str], position: str) -> None:
         self.position = position
@@ -99,7 +99,7 @@ def _send_control_frame(sock: socket.socket, websocket: Connection, event: webso
         sock.sendall(websocket.send(event))
 
 
-def _is_temporary(error: Exception) -> bool:
+def _is_retryable_error(error: Exception) -> bool:
     if isinstance(error, APIError):
         return error.status >= 500 or error.status == 429
     return isinstance(error, _SubscriptionInterrupted) or (isinstance(error, ConnectionFailed) and error.is_retryable)
@@ -122,7 +122,7 @@ def _subscribe(context: Context) -> int:
         except DryRun:
             raise
         except (ClientError, _SubscriptionInterrupted) as error:
-            if not (subscriber.has_connected and subscriber.position and _is_temporary(error)):
+            if not (subscriber.has_connected and subscriber.position and _is_retryable_error(error)):
                 raise CommandFailed(f"Error subscribing: {error}") from error
             if subscriber.failure_count >= RETRIES_MAX:
                 raise CommandFailed(f"Error subscribing: {error}\nResume with -after={subscriber.position}") from error

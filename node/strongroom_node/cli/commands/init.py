@@ -79,8 +79,8 @@ def _print_keys(context: Context, result: Body) -> int:
 def build_init_body(context: Context, *, is_auto_unseal: bool) -> Body:
     """Build the body of `sys/init`, with 5 shares and a threshold of 3 by default.
 
-    With auto-unseal, -key-shares and -key-threshold are the defaults of the recovery flags. They are sent too, so that
-    the server warns about them.
+    With auto-unseal, -key-shares and -key-threshold provide the defaults for -recovery-shares and -recovery-threshold.
+    If provided, they are also sent as `secret_shares` and `secret_threshold`, so that the server warns about them.
     """
     flags = context.flags
     counts: dict[str, int] = {}

@@ -138,8 +138,8 @@ def print_version(context: Context, path: str, secret: ResponseEnvelope | None) 
     """Print the response to a versioned write: the path and the version's metadata."""
     if secret is None:
         return print_write_response(context, None, path)
-    is_plain = context.format == "table" and not context.flags.get_string("field") and secret.wrap_info is None
-    if not is_plain:
+    is_table_output = context.format == "table" and not context.flags.get_string("field") and secret.wrap_info is None
+    if not is_table_output:
         return print_secret(context, secret)
     print_warnings(context, secret.warnings)
     print_path(context, "Secret Path", path)

@@ -13,7 +13,7 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 PAGE_RESULTS_MAX: Final = 1000
-"""The server's maximum per response."""
+"""Maximum number of results that the server returns in one response."""
 
 
 def _find_secrets(context: Context) -> int:

@@ -52,7 +52,7 @@ def _get_metadata(context: Context) -> int:
 
 
 def _format_authors(version: Body) -> Body:
-    """Format a version's authors as one line of JSON each, as Vault's CLI does."""
+    """Return a version's metadata with each map, such as `created_by`, as one line of JSON, as in Vault's CLI."""
     return {
         name: write_json(dict(sorted(value.items()))) if isinstance(value, dict) else value
         for name, value in version.items()

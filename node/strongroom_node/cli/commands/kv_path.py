@@ -58,7 +58,7 @@ def resolve_kv_path(context: Context) -> KVPath:
 
 
 def prepend_mount(context: Context, path: str) -> str:
-    """Return a path with the value of `-mount`, if given, before it. A trailing slash still marks a folder."""
+    """Prepend the value of `-mount`, if it is set, to a path. Keep a trailing slash, which marks a folder."""
     mount = clean_path(context.flags.get_string("mount"))
     return f"{mount}/{path.lstrip('/')}" if mount else path
 

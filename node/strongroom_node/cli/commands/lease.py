@@ -51,8 +51,10 @@ def _revoke_lease(context: Context) -> int:
         )
         context.streams.print_line(f"Success! Force revoked any leases with prefix: {lease_id}")
         return OK
-    kind, description = ("revoke-prefix", "leases with prefix ") if is_prefix else ("revoke", "lease ")
-    context.call(f"Error revoking {description}{lease_id}", "PUT", f"sys/leases/{kind}/{lease_id}", {"sync": is_sync})
+    endpoint, description = ("revoke-prefix", "leases with prefix ") if is_prefix else ("revoke", "lease ")
+    context.call(
+        f"Error revoking {description}{lease_id}", "PUT", f"sys/leases/{endpoint}/{lease_id}", {"sync": is_sync}
+    )
     if not is_sync:
         context.streams.print_line("All revocation operations queued successfully!")
     elif is_prefix:

@@ -39,10 +39,10 @@ def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator
             counts.update({name: data.get(name, 0) for name in ("hidden", "scanned", "total")})
             if not (cursor := data.get("next", "")):
                 break
-    _report_hidden(context, counts["hidden"])
+    _warn_of_denied_leases(context, counts["hidden"])
 
 
-def _report_hidden(context: Context, count: int) -> None:
+def _warn_of_denied_leases(context: Context, count: int) -> None:
     if count:
         context.streams.print_stderr(
             f"WARNING! Skipped {format_count(count, 'lease')}: this token's policies deny access."
@@ -136,7 +136,7 @@ def _revoke_owner(context: Context) -> int:
         tokens = format_count(totals["tokens"], "token")
         secrets = format_count(totals["secrets"], "secret")
         context.streams.print_line(f"{'' if totals['hidden'] else 'Success! '}Revoked {tokens} and queued {secrets}.")
-    _report_hidden(context, totals["hidden"])
+    _warn_of_denied_leases(context, totals["hidden"])
     return SERVER_ERROR if totals["hidden"] else OK
 
 

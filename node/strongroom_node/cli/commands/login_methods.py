@@ -1,4 +1,4 @@
-"""The auth methods: the prompts for each one's credentials, and its help."""
+"""The auth methods that `login` supports, each with its login function and help text."""
 
 import time
 from collections.abc import Callable
@@ -129,10 +129,12 @@ def _log_in_with_gcp(client: SyncClient, credentials: LoginCredentials) -> Respo
     values = credentials.values
     role = credentials.require("role")
     try:
-        seconds = parse_duration(values.get("jwt_exp") or "15m") / SECOND
+        jwt_ttl_seconds = parse_duration(values.get("jwt_exp") or "15m") / SECOND
     except ValueError:
         raise LoginFailed("jwt_exp must be a duration, such as 15m") from None
-    settings = GCPLoginSettings(role, "", values.get("service_account", ""), values.get("credentials", ""), seconds)
+    settings = GCPLoginSettings(
+        role, "", values.get("service_account", ""), values.get("credentials", ""), jwt_ttl_seconds
+    )
     try:
         settings.validate()
         jwt = values.get("jwt") or fetch_gcp_jwt(settings, time.time())

@@ -23,7 +23,7 @@ from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFail
 
 DEFAULT_PORT: Final = "8250"
 CALLBACK_TIMEOUT_SECONDS: Final = 600.0
-"""Matches the time after which the server expires a pending login."""
+"""How long to wait for the user to log in. The server expires a pending login after the same time."""
 FORM_BYTES_MAX: Final = 1 << 20
 CALLBACK_PATH: Final = "/oidc/callback"
 
@@ -110,7 +110,7 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
     if mode == "client":
         return _log_in_with_listener(client, credentials)
     nonce = secrets.token_urlsafe(20)
-    data = _start_login(client, credentials, _build_direct_uri(client, credentials), nonce)
+    data = _start_login(client, credentials, _build_server_callback_uri(client, credentials), nonce)
     if not data.get("state"):
         raise LoginFailed(f"the role does not have callback_mode={mode}; omit callbackmode")
     return _poll_for_login(client, credentials, data, nonce)
@@ -141,8 +141,8 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
     return _complete_login(client, f"{path}/callback", parameters, nonce)
 
 
-def _build_direct_uri(client: SyncClient, credentials: LoginCredentials) -> str:
-    """Return the server's callback URL. Its path includes the namespace, because a browser sends no such header."""
+def _build_server_callback_uri(client: SyncClient, credentials: LoginCredentials) -> str:
+    """Return the server's callback URL. Its path has the namespace, as a browser sends no namespace header."""
     values = credentials.values
     server = urlsplit(client.settings.address)
     host = values.get("callbackhost") or server.hostname or "localhost"

@@ -30,14 +30,14 @@ def _run_migrate(context: Context) -> int:
         raise CommandFailed(f"The server is not installed here: {error.name} is missing.", 2) from error
     try:
         with ProgressLine(context.streams.stderr) as progress:
-            summary = module.migrate(paths, os.environ, partial(_show_records, progress))
+            summary = module.migrate(paths, os.environ, partial(_show_progress, progress))
     except module.MigrationFailed as error:
         raise CommandFailed(f"Error migrating: {error}", 2) from error
     context.streams.print_line(summary)
     return OK
 
 
-def _show_records(progress: ProgressLine, count: int, total: int) -> None:
+def _show_progress(progress: ProgressLine, count: int, total: int) -> None:
     """Show the migration's current step. `total` is 0 while the source's records are still being counted."""
     if not total:
         progress.start_step(1, 3)

@@ -12,7 +12,7 @@ from strongroom_node.cli.commands.mounts import (
     declare_enable_flags,
     declare_tune_flags,
     move_mount,
-    print_mounts_json,
+    print_mounts_json_or_yaml,
     read_mounts,
 )
 from strongroom_node.cli.context import Context
@@ -25,11 +25,11 @@ DETAILED: Final = Flag("detailed", "Print detailed information.", kind="bool", v
 
 
 class MountKind(NamedTuple):
-    """A kind of mount, with Vault's messages for it. `{}` in a message is replaced by the type, such as `kv`."""
+    """A kind of mount, with Vault's messages for it. `{}` in a message names the mount's type, such as `kv`."""
 
     noun: str
     enabled_subject: str
-    """The noun after "Success! Enabled"."""
+    """The template of the phrase after "Success! Enabled", such as `the {}`."""
     enable_error_prefix: str
     list_error_prefix: str
     api_path: str
@@ -72,7 +72,7 @@ class MountKind(NamedTuple):
         """Run `list`."""
         mounts = read_mounts(context, self.list_error_prefix, self.api_path)
         if context.format != "table":
-            return print_mounts_json(context, mounts)
+            return print_mounts_json_or_yaml(context, mounts)
         if context.flags.get_bool("detailed"):
             context.streams.print_table(*build_mounts_table(mounts, has_token_type=self.prefix == "auth/"))
             return OK

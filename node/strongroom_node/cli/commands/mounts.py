@@ -13,7 +13,7 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
 
-CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")
+LEADING_CONFIG_KEYS: Final = ("default_lease_ttl", "max_lease_ttl", "force_no_cache")
 MOUNT_FIELD_DEFAULTS: Final[Body] = {
     "uuid": "",
     "type": "",
@@ -117,7 +117,7 @@ def _collect_list_flags(context: Context) -> Body:
 
 
 def _collect_settings(context: Context) -> Body:
-    """Collect the given flags whose request field has the same name."""
+    """Collect the flags that were set and whose request field is named after the flag."""
     flags = context.flags
     readers = (
         (flags.get_string, ("listing-visibility", "plugin-version", "token-type", "identity-token-key")),
@@ -149,7 +149,7 @@ def read_mounts(context: Context, error_prefix: str, path: str) -> dict[str, Bod
     return {name: data[name] for name in sorted(data) if isinstance(data[name], dict) and "type" in data[name]}
 
 
-def print_mounts_json(context: Context, mounts: Mapping[str, Body]) -> int:
+def print_mounts_json_or_yaml(context: Context, mounts: Mapping[str, Body]) -> int:
     """Print the mounts as JSON or YAML, with keys in Vault's order."""
     return print_value(context, {path: _order_mount_keys(mount) for path, mount in mounts.items()})
 
@@ -158,7 +158,7 @@ def _order_mount_keys(mount: Body) -> Body:
     ordered_mount: Body = {key: mount.get(key, default) for key, default in MOUNT_FIELD_DEFAULTS.items()}
     config = mount.get("config")
     if isinstance(config, dict):
-        ordered_config = {key: config[key] for key in CONFIG_KEYS if key in config}
+        ordered_config = {key: config[key] for key in LEADING_CONFIG_KEYS if key in config}
         ordered_mount["config"] = ordered_config | {
             key: config[key] for key in sorted(config) if config[key] and key not in ordered_config
         }

@@ -39,7 +39,7 @@ def _enter_namespace(context: Context, path: str) -> Context:
 
 
 def _enter_parent(context: Context) -> tuple[Context, str]:
-    """Return a context for the parent of the namespace in the argument, and that namespace's own name."""
+    """Split the namespace path in the argument: return a context for its parent, and its last segment."""
     parent, _, name = clean_path(context.arguments[0]).rpartition("/")
     if not name:
         raise UsageFailed("PATH must be the name of a namespace, such as team or team/staging")

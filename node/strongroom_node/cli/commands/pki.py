@@ -45,7 +45,7 @@ def _read_issuer(context: Context, path: str) -> dict[str, Any]:
 
 
 def _evaluate_issuance_criteria(parent: dict[str, Any], child: dict[str, Any]) -> dict[str, bool]:
-    """Evaluate each criterion for whether `parent` issued `child`."""
+    """Return the result of each check that indicates whether `parent` issued `child`."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 
@@ -130,7 +130,7 @@ def _reissue_intermediate(context: Context) -> int:
     parent, template, mount, *pairs = context.arguments
     overrides = parse_data(pairs, context.streams)
     return _create_intermediate(
-        context, parent, mount, {**_derive_settings(_read_issuer(context, template)), **overrides}
+        context, parent, mount, {**_derive_request_fields(_read_issuer(context, template)), **overrides}
     )
 
 
@@ -160,7 +160,7 @@ def _read_constraints(certificate: Any) -> dict[str, Any]:
     return fields
 
 
-def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
+def _derive_request_fields(template: dict[str, Any]) -> dict[str, Any]:
     """Derive request fields from a template issuer: subject, constraints, key type and size, and TTL."""
     from cryptography import x509
     from cryptography.x509.oid import NameOID
@@ -181,17 +181,17 @@ def _derive_settings(template: dict[str, Any]) -> dict[str, Any]:
     }
     common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    derived_settings: dict[str, Any] = {name: value for name, value in values.items() if value}
-    derived_settings |= {
+    request_fields: dict[str, Any] = {name: value for name, value in values.items() if value}
+    request_fields |= {
         **_read_constraints(certificate),
-        **_describe_key(certificate.public_key()),
+        **_derive_key_fields(certificate.public_key()),
         "ttl": f"{int(lifetime.total_seconds())}s",
         "common_name": str(common_names[-1].value) if common_names else "",
     }
-    return derived_settings
+    return request_fields
 
 
-def _describe_key(key: object) -> dict[str, Any]:
+def _derive_key_fields(key: object) -> dict[str, Any]:
     """Return the request fields for a new key of the same type and size."""
     from cryptography.hazmat.primitives.asymmetric import ec, mldsa, rsa
 

@@ -29,7 +29,7 @@ RETURN_INDICATORS: Final = {
     "critical": EXIT_CODES["critical"],
     "permission": EXIT_CODES["insufficient_permissions"],
 }
-"""The lowest exit code that is returned with each `-return-indicator`; lower ones become 0."""
+"""The exit code threshold of each `-return-indicator`. Below the threshold, the command exits with 0."""
 
 _SEVERITIES: Final[tuple[Status, ...]] = ("critical", "warning", "informational")
 _TABLE_WIDTH: Final = 120
@@ -83,7 +83,7 @@ def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
         certificate = x509.load_pem_x509_certificate(certificate_pem.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
         limits = {
-            severity: mount.config.get_period("ca_validity_period", f"{kind}_expiry_{severity}")
+            severity: mount.config.get_duration("ca_validity_period", f"{kind}_expiry_{severity}")
             for severity in _SEVERITIES
         }
         yield _check_expiry(

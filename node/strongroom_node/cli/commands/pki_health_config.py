@@ -1,4 +1,4 @@
-"""The configuration of `pki health-check`: which checks run, and their thresholds. Vault's file format."""
+"""The configuration file of `pki health-check`, in Vault's format: which checks run, and their thresholds."""
 
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
@@ -49,13 +49,13 @@ class HealthConfig(NamedTuple):
         """Return a numeric parameter. Raises ValueError."""
         return int(str(self.checks.get(check, {}).get(name, DEFAULT_PARAMETERS[check][name])))
 
-    def get_period(self, check: str, name: str) -> timedelta:
+    def get_duration(self, check: str, name: str) -> timedelta:
         """Return a duration parameter. Raises ValueError."""
         text = str(self.checks.get(check, {}).get(name, DEFAULT_PARAMETERS[check][name]))
         return timedelta(microseconds=parse_duration(text) // MICROSECOND)
 
     def list_ignored(self) -> list[str]:
-        """List the parameters of enabled checks that have no effect here."""
+        """List the parameters that the file sets for enabled checks, but that this CLI does not implement."""
         return [
             f"{check}.{name}"
             for check, parameters in self.checks.items()
@@ -84,7 +84,7 @@ def _build_config(checks: object, *, is_default_disabled: bool) -> HealthConfig:
             raise ValueError(f"the check {check} is not available; available checks: {', '.join(DEFAULT_PARAMETERS)}")
         for name, default in DEFAULT_PARAMETERS.get(check, {}).items():
             try:
-                (config.get_period if isinstance(default, str) else config.get_number)(check, name)
+                (config.get_duration if isinstance(default, str) else config.get_number)(check, name)
             except (ValueError, OverflowError) as error:
                 kind = "a duration" if isinstance(default, str) else "an integer"
                 raise ValueError(f"{check}.{name} must be {kind}") from error

@@ -31,7 +31,7 @@ def confirm_plan(context: Context, steps: Sequence[str]) -> None:
 
 
 def report_success(context: Context, message: str, data: Body | None = None) -> int:
-    """Print a sentence about a completed change, or its `data` in the requested format."""
+    """Print the success `message`, or `data` if the output format is not a table."""
     if context.format != "table":
         return print_value(context, {"applied": True, **(data or {})})
     context.streams.print_line(f"Success! {escape_controls(message)}")

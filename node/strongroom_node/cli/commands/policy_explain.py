@@ -8,12 +8,12 @@ from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import MANY, Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
+    build_report_fields,
     fetch_report,
     format_owner_name,
     format_period,
     format_time,
-    read_period,
-    report_omitted,
+    report_unlisted_requests,
 )
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -50,7 +50,7 @@ def _explain_denials(context: Context) -> int:
         raise UsageFailed(
             "-since explains the denials of all callers, and cannot be combined with a request, token or policy"
         )
-    data = fetch_report(context, "Error explaining denials", "GET", "sys/usage/denials", read_period(context))
+    data = fetch_report(context, "Error explaining denials", "GET", "sys/usage/denials", build_report_fields(context))
     if context.format != "table":
         return print_value(context, data)
     print_line, totals = context.streams.print_line, data["totals"]
@@ -64,7 +64,7 @@ def _explain_denials(context: Context) -> int:
         )
         if denial["suggested_rule"]:
             print_line(textwrap.indent(denial["suggested_rule"], "    "))
-    report_omitted(
+    report_unlisted_requests(
         context, totals["hidden"], totals["requests"] - sum(denial["requests"] for denial in data["denials"])
     )
     return OK

@@ -9,13 +9,13 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.policy_explain import EXIT_DENIED, read_text
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
+    build_report_fields,
     declare_since,
     fetch_report,
     format_owner_name,
     format_period,
     format_time,
-    read_period,
-    report_omitted,
+    report_unlisted_requests,
 )
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -26,8 +26,8 @@ from strongroom_node.cli.lookup import find_similar_names
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
-BATCH_REQUESTS: Final = 500
-"""Half of the server's limit, so that a batch with the longest paths still fits into a body."""
+BATCH_SIZE: Final = 500
+"""The number of audited requests in one batch: half of the server's limit, so that long paths fit into the body."""
 
 _ERROR_PREFIX: Final = "Error trying the policy"
 _EFFECT_LABELS: Final = {
@@ -52,7 +52,7 @@ def _try_policy(context: Context) -> int:
     if flags.is_provided("audit"):
         data = _try_on_audit_logs(context, proposal)
     else:
-        data = fetch_report(context, _ERROR_PREFIX, "PUT", "sys/policies/try", proposal | read_period(context))
+        data = fetch_report(context, _ERROR_PREFIX, "PUT", "sys/policies/try", proposal | build_report_fields(context))
     if context.format != "table":
         print_value(context, data)
     else:
@@ -66,7 +66,7 @@ def _try_policy(context: Context) -> int:
 
 
 def _describe_unknown_policy(context: Context, name: str, *, is_attached: bool) -> str:
-    """Report that a policy does not exist, and suggest the nearest name if the token may list the policies."""
+    """Return the warning that a policy does not exist, with a similar name if the token may list the policies."""
     text = f'The policy "{name}" does not exist{"" if is_attached else ", and is not attached to anything"}.'
     with suppress(CommandFailed):
         names = context.call(_ERROR_PREFIX, "GET", "sys/policies/acl", query={"list": "true"}).data()["keys"]
@@ -77,14 +77,14 @@ def _describe_unknown_policy(context: Context, name: str, *, is_attached: bool) 
 
 
 def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, Any]:
-    """Evaluate the requests of audit logs in batches. The report has no `callers`, which batches would count twice."""
+    """Evaluate the requests of audit logs in batches. Omit the total of `callers`, since batches may share them."""
     requests, start_time = read_audited_requests(context, context.flags.get_list("audit"))
     totals: Counter[str] = Counter()
     changes: list[dict[str, Any]] = []
     with ProgressLine(context.streams.stderr) as progress:
-        for offset in range(0, len(requests), BATCH_REQUESTS):
+        for offset in range(0, len(requests), BATCH_SIZE):
             progress.show_count("Evaluating", offset, "requests", len(requests))
-            fields = {**proposal, "requests": requests[offset : offset + BATCH_REQUESTS], "limit": BATCH_REQUESTS}
+            fields = {**proposal, "requests": requests[offset : offset + BATCH_SIZE], "limit": BATCH_SIZE}
             data = context.call(_ERROR_PREFIX, "PUT", "sys/policies/try", fields).data()
             totals.update(data["totals"])
             changes += data["changes"]
@@ -119,7 +119,7 @@ def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
     unlisted_count = sum(totals[effect] for effect in _EFFECT_LABELS) - sum(
         change["requests"] for change in data["changes"]
     )
-    report_omitted(context, totals["hidden"], totals["hidden"] + unlisted_count)
+    report_unlisted_requests(context, totals["hidden"], totals["hidden"] + unlisted_count)
 
 
 TRY: Final = Command(

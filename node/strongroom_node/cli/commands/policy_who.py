@@ -5,12 +5,12 @@ from typing import Any, Final
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
+    build_report_fields,
     declare_since,
     fetch_report,
     format_owner_name,
     format_period,
     format_time,
-    read_period,
 )
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
@@ -22,7 +22,7 @@ from strongroom_node.cli.output import print_value
 
 def _find_holders(context: Context) -> int:
     operation, path = context.arguments
-    fields = {"operation": operation, "path": path, **read_period(context)}
+    fields = {"operation": operation, "path": path, **build_report_fields(context)}
     data = fetch_report(context, "Error finding who may send the request", "PUT", "sys/who", fields)
     if context.format != "table":
         return print_value(context, data)

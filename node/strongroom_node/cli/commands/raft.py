@@ -62,8 +62,8 @@ def _join_cluster(context: Context) -> int:
         if "certificate verify failed" not in str(error).lower():
             raise
         has_ca = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
-        reason = CLUSTER_PORT_HINT if has_ca or address.rstrip("/").endswith(":8201") else UNTRUSTED_LEADER_HINT
-        raise CommandFailed(f"{error}\n\n{wrap_text(reason, 0)}") from error
+        hint = CLUSTER_PORT_HINT if has_ca or address.rstrip("/").endswith(":8201") else UNTRUSTED_LEADER_HINT
+        raise CommandFailed(f"{error}\n\n{wrap_text(hint, 0)}") from error
     if warning := response.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(wrap_text(warning, 0))
     join_result = response.data()

@@ -33,7 +33,7 @@ _STATUS_ROWS: Final = {
 
 
 def format_lag(status: Body) -> str:
-    """Format a secondary's lag, which is unknown from its start until the first pull."""
+    """Format a secondary's lag, which is unknown until its first pull after startup."""
     return "unknown" if status.get("lag_seconds") is None else f"{status['lag_seconds']:.1f}s"
 
 

@@ -96,7 +96,10 @@ def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -
 
 
 def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
-    """Return the secondary's token, or None to use the user's token. That is never sent to an unlinked cluster."""
+    """Return the token for the secondary, or None to use the user's token.
+
+    The user's token is never sent to a cluster that is not a secondary yet.
+    """
     if token := variable(context.environment, "SECONDARY_TOKEN"):
         return token
     if not is_new:

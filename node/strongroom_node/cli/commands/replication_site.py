@@ -16,7 +16,10 @@ from strongroom_node.cli.progress import ProgressLine, format_seconds
 
 POLL_INTERVAL_SECONDS: Final = 0.25
 LAG_SECONDS_MAX: Final = 10.0
-"""A healthy secondary lags by about a second. A switchover blocks writes until the secondary has caught up."""
+"""The largest lag at which a secondary counts as caught up; a healthy one lags by about a second.
+
+The limit is low because a switchover blocks writes until the secondary has all of them.
+"""
 
 STREAMING: Final = "stream-wals"
 
@@ -51,7 +54,7 @@ class Site:
         ).data()
 
     def write(self, action: str, path: str, **fields: Any) -> Response:
-        """Write the fields that are not empty strings to a path."""
+        """Write `fields` to a path, omitting empty strings."""
         body = {name: value for name, value in fields.items() if value != ""}
         return self._context.run_request(f"Error {action}", lambda: self._client.call("PUT", _API_PATH + path, body))
 
@@ -80,8 +83,8 @@ class Site:
         describe: Callable[[Body], str],
     ) -> Body:
         """Call `read` until `is_done` is true, retrying during outages. Raises CommandFailed after `-timeout`."""
-        seconds = self._context.flags.get_int("timeout") / SECOND
-        deadline = time.monotonic() + seconds
+        timeout_seconds = self._context.flags.get_int("timeout") / SECOND
+        deadline = time.monotonic() + timeout_seconds
         while True:
             try:
                 data = read()
@@ -94,7 +97,9 @@ class Site:
                 if is_done(data):
                     return data
                 phase = reason = describe(data)
-            if seconds and time.monotonic() >= deadline:
-                raise CommandFailed(f"Timed out after {format_seconds(seconds)} waiting for {description}: {reason}")
+            if timeout_seconds and time.monotonic() >= deadline:
+                raise CommandFailed(
+                    f"Timed out after {format_seconds(timeout_seconds)} waiting for {description}: {reason}"
+                )
             progress.show_wait(f"Waiting for {description}; {phase}")
             time.sleep(POLL_INTERVAL_SECONDS)

@@ -54,7 +54,7 @@ def _run_server(context: Context) -> int:
     for name in _IGNORED_FLAGS:
         if context.flags.is_provided(name):
             context.streams.print_stderr(f"WARNING! -{name} has no effect in this version.")
-    gc.disable()  # needless collections took a fifth of the load time; `tuning.tune_interpreter` reenables them
+    gc.disable()  # needless collections took a fifth of the load time; `tuning.tune_interpreter` reenables the GC
     try:
         return int(_import_server()(options))
     finally:

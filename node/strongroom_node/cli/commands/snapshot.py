@@ -23,7 +23,7 @@ CHUNK_BYTES: Final = 256 * 1024
 TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
 """How long the server may take to check a snapshot, restore it, and send it to the other nodes."""
 
-OTHER_KEYS_NOTICE: Final = (
+DIFFERENT_UNSEAL_KEYS_NOTICE: Final = (
     "If the snapshot was taken under different unseal keys, every node is now sealed and accepts only the "
     'snapshot\'s keys. On each node, run: "{program} operator unseal"'
 )
@@ -124,7 +124,7 @@ def _restore_snapshot(context: Context) -> int:
     details = "".join(f" {label} {meta[name]}" for name, label in _META_LABELS.items() if meta.get(name))
     context.streams.print_stderr(f"Success! The snapshot{details} has replaced all data in storage.")
     if context.flags.get_bool("force"):
-        context.streams.print_stderr(wrap_text(OTHER_KEYS_NOTICE.format(program=context.program), 0))
+        context.streams.print_stderr(wrap_text(DIFFERENT_UNSEAL_KEYS_NOTICE.format(program=context.program), 0))
     context.streams.print_stderr(wrap_text(RESTORED_TOKENS_NOTICE.format(program=context.program), 0))
     return OK
 

@@ -19,7 +19,7 @@ from strongroom_node.cli.progress import ProgressLine, track_upload
 EXIT_BAD_SNAPSHOT: Final = 1
 EXIT_NOT_VERIFIED: Final = 2
 _LOCAL_STEP_COUNT: Final = 3
-"""Reading, decrypting and checking versions. `-boot` adds one."""
+"""The progress steps of a local verification: reading, decrypting and checking versions. `-boot` adds one."""
 
 _API_PATH: Final = "sys/storage/raft/snapshot-verify"
 

@@ -17,7 +17,7 @@ from strongroom_node.cli.output import print_secret
 from strongroom_node.cli.streams import read_file
 
 DEFAULT_KEY_FILES: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
-"""Default key files in `~/.ssh`, in order of preference. Vault uses only the first."""
+"""Default key files in `~/.ssh`, in order of preference. Vault's CLI tries only `id_rsa`."""
 _EXTENSIONS: Final = ("agent-forwarding", "port-forwarding", "pty", "user-rc", "X11-forwarding")
 
 
@@ -151,7 +151,10 @@ def _look_up_role(context: Context, address: str) -> str:
 
 @contextmanager
 def _open_secret_pipe(text: str) -> Iterator[int]:
-    """Yield the read end of a pipe that passes a secret to a child process. Arguments would be visible to all users."""
+    """Yield the read end of a pipe that passes a secret to a child process.
+
+    A command-line argument would be visible to all users of this host.
+    """
     read_fd, write_fd = os.pipe()
     try:
         with open(write_fd, "w", encoding="utf-8") as file:  # noqa: PTH123

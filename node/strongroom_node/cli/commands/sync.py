@@ -37,7 +37,7 @@ def _format_secret(secret: Body) -> str:
     return f"{secret['mount']}/{secret['secret_name']}"
 
 
-def _print_entries(context: Context, entries: list[Body]) -> int:
+def _print_sync_statuses(context: Context, entries: list[Body]) -> int:
     """Print the status of secrets at their destinations. Return 2 if a delivery has failed."""
     if context.format != "table":
         print_value(context, entries)
@@ -98,7 +98,7 @@ def _change_associations(context: Context, action: str) -> int:
             if (envelope := response.envelope()) is not None and not any(map(is_failed, associations)):
                 warnings += envelope.warnings or ()
     print_warnings(context, list(dict.fromkeys(warnings)))
-    code = _print_entries(context, entries) if entries else OK
+    code = _print_sync_statuses(context, entries) if entries else OK
     for failure in failures[:-1]:
         context.streams.print_stderr(str(failure))
     if failures:
@@ -113,7 +113,7 @@ def _show_status(context: Context) -> int:
         error_prefix = f"Error reading the status of {_format_secret(secret)}"
         data = context.call(error_prefix, "GET", "sys/sync/associations/destinations", query={**secret}).data()
         statuses = data["associated_destinations"]
-        return _print_entries(
+        return _print_sync_statuses(
             context,
             [
                 {"destination": key, **secret, **entry}
@@ -127,7 +127,7 @@ def _show_status(context: Context) -> int:
         for count, destination in enumerate(destinations):
             progress.show_count("Reading", count, "destinations", len(destinations))
             entries += [entry | {"destination": destination} for entry in read_associations(context, destination)]
-    return _print_entries(context, entries)
+    return _print_sync_statuses(context, entries)
 
 
 def _set_paused(context: Context, *, is_paused: bool) -> int:

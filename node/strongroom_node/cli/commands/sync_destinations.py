@@ -21,10 +21,13 @@ TYPES: Final = ("aws-sm", "azure-kv", "gcp-sm")
 CREDENTIAL_FIELDS: Final = frozenset({"secret_access_key", "client_secret", "credentials"})
 
 POLL_INTERVAL_SECONDS: Final = 2.0
-"""Each poll of a deletion lists the remaining associations, which can be 5 MB."""
+"""The time between polls of a deletion. Each poll lists the remaining associations, which can be 5 MB."""
 
-STALL_TIMEOUT_SECONDS: Final = 90.0
-"""Longer than a failover, and than the longest retry delay of an unreachable cloud."""
+NO_PROGRESS_TIMEOUT_SECONDS: Final = 90.0
+"""How long a deletion may make no progress.
+
+The timeout outlasts a failover and the longest backoff for an unreachable cloud.
+"""
 
 _DESTINATION: Final = re.compile(rf"({'|'.join(TYPES)})/\w([\w.-]*\w)?", re.ASCII)
 
@@ -45,7 +48,7 @@ def list_destinations(context: Context) -> list[str]:
 
 
 def read_associations(context: Context, destination: str, *, ignore_dry_run: bool = False) -> list[Body]:
-    """Return a destination's entries: one for each secret, or for each of its keys."""
+    """Return a destination's associations: one per secret, or one per key of a secret, depending on the granularity."""
     error_prefix, path = f"Error reading the secrets of {destination}", f"{API_PATH}/{destination}/associations"
     return list(
         context.call(error_prefix, "GET", path, ignore_dry_run=ignore_dry_run).data()["associated_secrets"].values()
@@ -102,7 +105,10 @@ def _write_destination(context: Context) -> int:
 
 
 def _read_credential(context: Context, key: str, source: str) -> str:
-    """Read a credential from a file, standard input or a prompt. An empty `source` removes it. Raises UsageFailed."""
+    """Read a credential from a file, standard input or a prompt. Raises UsageFailed.
+
+    An empty `source` returns "", which removes the stored credential.
+    """
     streams = context.streams
     if not source:
         return ""
@@ -148,10 +154,10 @@ def _delete_destination(context: Context) -> int:
 
 
 def _wait_for_deletion(context: Context, progress: ProgressLine, destination: str, total: int) -> None:
-    """Wait until the destination is deleted. Raises CommandFailed if the server cannot delete a copy, or is stalled."""
+    """Wait until the destination is deleted. Raises CommandFailed if all remaining copies fail, or on a timeout."""
     count = total
     changed_at = time.monotonic()
-    while time.monotonic() < changed_at + STALL_TIMEOUT_SECONDS:
+    while time.monotonic() < changed_at + NO_PROGRESS_TIMEOUT_SECONDS:
         try:
             entries = read_associations(context, destination)
         except CommandFailed as error:

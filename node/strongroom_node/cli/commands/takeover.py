@@ -70,7 +70,7 @@ def _run_takeover(context: Context) -> int:
 
 
 def _read_omit_files(paths: list[str]) -> Iterator[str]:
-    """Yield the lines of files without the report's indentation. A trailing space may be part of a secret's name."""
+    """Yield the files' lines without indentation. A trailing space is kept: it may be part of a secret's name."""
     for path in paths:
         try:
             text = decode_document(Path(path).read_bytes(), path)
@@ -94,7 +94,8 @@ def _convert_backup(context: Context, consents: set[str], stopwatch: _Stopwatch)
     is_interrupted = threading.Event()
 
     def interrupt() -> None:
-        # An exception at an arbitrary point of the last step could abandon a database session, or follow the commit.
+        # While writing, only set the flag: an exception at an arbitrary point could abandon a database session,
+        # or be raised after the commit.
         is_interrupted.set()
         if not is_writing.is_set():
             raise KeyboardInterrupt

@@ -111,7 +111,7 @@ def _step_down(context: Context) -> int:
 
 
 def _describe_active_node(context: Context) -> str:
-    """Name the active node, which may be behind a standby or a load balancer; empty if it is unknown."""
+    """Return the active node's address, or "" if unknown. The client's address may be a standby or a load balancer."""
     try:
         leader = context.call("", "GET", "sys/leader").data()
     except CommandFailed:

@@ -6,13 +6,13 @@ from strongroom_client.common.durations import SECOND
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
+    build_report_fields,
     declare_since,
     fetch_report,
     format_owner_name,
     format_period,
     format_time,
     print_report_warnings,
-    read_period,
 )
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
@@ -23,10 +23,10 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 PAGE_RESULTS_MAX: Final = 1000
-"""The server's maximum per response."""
+"""The maximum number of results that the server returns in one response."""
 
 FREQUENT_LOGINS_MIN: Final = 100
-"""Fewer logins cause negligible load, so the caller gets no hint to reuse its token."""
+"""The number of logins from which the report may suggest reusing tokens. Fewer logins cause negligible load."""
 
 _COUNT_COLUMNS: Final = {
     "Requests": "requests",
@@ -39,7 +39,7 @@ _COUNT_COLUMNS: Final = {
 
 
 def _report_callers(context: Context) -> int:
-    data = fetch_report(context, "Error listing callers", "GET", "sys/usage/callers", read_period(context))
+    data = fetch_report(context, "Error listing callers", "GET", "sys/usage/callers", build_report_fields(context))
     if context.format != "table":
         return print_value(context, data)
     callers = data["callers"]
@@ -81,7 +81,7 @@ def _print_series(context: Context, series: list[dict[str, Any]], titles: tuple[
 
 
 def _report_growth(context: Context) -> int:
-    fields = read_period(context) | ({"daily": "true"} if context.flags.get_bool("daily") else {})
+    fields = build_report_fields(context) | ({"daily": "true"} if context.flags.get_bool("daily") else {})
     data = fetch_report(context, "Error reporting growth", "GET", "sys/usage/growth", fields)
     if context.format != "table":
         return print_value(context, data)

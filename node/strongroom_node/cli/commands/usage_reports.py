@@ -15,11 +15,11 @@ LIMIT: Final = Flag("limit", "Maximum number of rows, up to 1000.", kind="uint",
 
 
 def declare_since(default: str) -> Flag:
-    """Declare the flag that selects the period."""
+    """Declare `-since`, which selects the period that a report covers."""
     return Flag("since", "Length of the period, at most 30 days.", kind="duration", default=default)
 
 
-def read_period(context: Context) -> dict[str, Any]:
+def build_report_fields(context: Context) -> dict[str, Any]:
     """Return the request fields for `-since` and `-limit`."""
     return {"since": context.flags.get_int("since") // SECOND, "limit": context.flags.get_int("limit")}
 
@@ -63,7 +63,7 @@ def format_period(data: dict[str, Any]) -> str:
     return f" since {format_time(data['from'])}" if data["from"] else ""
 
 
-def report_omitted(context: Context, hidden_count: int, unlisted_count: int) -> None:
+def report_unlisted_requests(context: Context, hidden_count: int, unlisted_count: int) -> None:
     """Report how many requests are not listed. `unlisted_count` includes `hidden_count`."""
     if hidden_count:
         context.streams.print_stderr(

@@ -105,7 +105,10 @@ def _read_source_token(context: Context) -> str:
 
 
 def _build_source_settings(context: Context, target: Settings) -> Settings:
-    """Build the settings from the flags alone: the target's headers and client certificate are its credentials."""
+    """Build the source's client settings from the `-from-*` flags; only the timeout is taken from `target`.
+
+    The target's headers and client certificate are credentials, which must not be sent to the source.
+    """
     flags = context.flags
     return Settings(
         address=flags.get_string("from").strip(),

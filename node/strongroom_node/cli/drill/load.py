@@ -20,12 +20,12 @@ Clients that waited for each response would all end up stuck on the silent node,
 """
 
 REQUEST_TIMEOUT_SECONDS: Final = 10.0
-"""Twice as long as a node holds a request while it waits for a leader."""
+"""The timeout of each request: twice as long as a node holds a request while it waits for a leader."""
 
 THREADS_MAX: Final = 2 * round(REQUEST_TIMEOUT_SECONDS / REQUEST_INTERVAL_SECONDS)
 VERIFY_THREADS: Final = 8
 VERIFY_SECONDS_MAX: Final = 30.0
-"""Half of the time for which the server keeps the temporary mount after a drill."""
+"""The time limit for reading the writes back: half of the time that the server keeps the mount after a drill."""
 
 NO_RESPONSE: Final = "no response"
 
@@ -53,7 +53,7 @@ class WriteVerification(NamedTuple):
 
 
 def summarize_samples(samples: Sequence[RequestSample], start_time: float, end_time: float) -> OperationStats:
-    """Count the requests, and find the longest time without a success, including the start and the end."""
+    """Count the requests, and find the longest time without a success between `start_time` and `end_time`."""
     successes = sorted(sample.end_time for sample in samples if not sample.failure and sample.end_time <= end_time)
     gap = max(later - earlier for earlier, later in itertools.pairwise([start_time, *successes, end_time]))
     failures = Counter(sample.failure for sample in samples if sample.failure)

@@ -34,7 +34,7 @@ def is_active_node(client: SyncClient, active_node: str, api_addresses: Mapping[
 def find_reachable_standbys(client: SyncClient, active_node: str, api_addresses: Mapping[str, str]) -> list[str]:
     """List the `api_addr` of each standby that is unsealed, reachable from here, and in the client's cluster.
 
-    The token will be sent there, so a client that uses TLS never gets a plain HTTP address.
+    The token will be sent to these addresses, so plain HTTP addresses are skipped if the client uses TLS.
     """
     schemes = ("https://",) if client.settings.address.startswith("https:") else ("https://", "http://")
     cluster_id = _read_cluster_id(client, client.settings.address)

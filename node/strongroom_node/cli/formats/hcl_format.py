@@ -144,7 +144,7 @@ class _Printer:
     def __init__(self, tokens: list[_Token]) -> None:
         self._tokens = [*tokens, _Token("end", "")]
         self._position = 0
-        self._displaced: list[str] = []
+        self._displaced_comments: list[str] = []
         """Comments that cannot stay in their position; they move above their item."""
 
     def format_body(self, depth: int) -> list[str]:
@@ -159,11 +159,11 @@ class _Printer:
                 self._position += 1
                 lines.add_comment(token.text)
             else:
-                outer_displaced, self._displaced = self._displaced, []
+                outer_displaced, self._displaced_comments = self._displaced_comments, []
                 item = self._format_item(depth)
-                for comment in self._displaced:
+                for comment in self._displaced_comments:
                     lines.add_comment(comment)
-                self._displaced = outer_displaced
+                self._displaced_comments = outer_displaced
                 if isinstance(item, _Attribute):
                     lines.add_attribute(item)
                 else:
@@ -233,7 +233,7 @@ class _Printer:
             if token.kind == "token":
                 return token.text
             if token.kind == "comment":
-                self._displaced.append(token.text)
+                self._displaced_comments.append(token.text)
 
     def _skip_newlines(self) -> int:
         start = self._position
@@ -244,16 +244,16 @@ class _Printer:
     def _skip_comma(self) -> None:
         """Skip the optional comma between items, which may follow comments or be on another line."""
         start = self._position
-        displaced_count = len(self._displaced)
+        displaced_count = len(self._displaced_comments)
         if self._take_comma():
             return
         self._position = start
-        del self._displaced[displaced_count:]
+        del self._displaced_comments[displaced_count:]
 
     def _take_comma(self) -> bool:
         while self._peek_token().kind in {"newline", "comment"}:
             if self._peek_token().kind == "comment":
-                self._displaced.append(self._peek_token().text)
+                self._displaced_comments.append(self._peek_token().text)
             self._position += 1
         self._position += 1
         return self._tokens[self._position - 1].text == ","

@@ -8,8 +8,8 @@ from typing import Any, Final
 from strongroom_node.cli.progress import format_bytes
 
 PATHS_PER_REASON_MAX: Final = 20
-_LABEL_COLUMNS: Final = 10
-_LINE_COLUMNS: Final = 100
+_LABEL_WIDTH: Final = 10
+_LINE_WIDTH: Final = 100
 _NO_BREAK: Final = "\N{NO-BREAK SPACE}"
 
 
@@ -79,9 +79,9 @@ def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str
 
 
 def _format_row(label: str, text: str) -> list[str]:
-    padded_label = f"{label}:".ljust(_LABEL_COLUMNS)
-    indent = " " * _LABEL_COLUMNS
-    lines = wrap(text, _LINE_COLUMNS, initial_indent=padded_label, subsequent_indent=indent, break_on_hyphens=False)
+    padded_label = f"{label}:".ljust(_LABEL_WIDTH)
+    indent = " " * _LABEL_WIDTH
+    lines = wrap(text, _LINE_WIDTH, initial_indent=padded_label, subsequent_indent=indent, break_on_hyphens=False)
     return [line.replace(_NO_BREAK, " ") for line in lines]
 
 

@@ -6,10 +6,12 @@ from typing import Final, NamedTuple
 class SettingSpec(NamedTuple):
     """A configuration path, or with a trailing slash a directory of roles, relative to the mount.
 
-    `secret` names a field that the source does not return. It is needed if the field `secret_required_if` is set, or
-    always if that is empty. With `is_manual`, the target needs it in every write, so the setting is then left to the
-    operator. `omitted_defaults` has fields that the source omits when they have these values. `not_configured_error` is
-    part of the message of the 400 that a server returns instead of a 404 for a configuration that was never written.
+    `secret` names a field that the source does not return. The secret is needed if the field that `secret_required_if`
+    names is set, or always if `secret_required_if` is empty. With `is_manual`, the target requires a needed secret in
+    every write, so the operator must write the setting.
+
+    `omitted_defaults` has fields that the source omits when they have these values. `not_configured_error` is part of
+    the message of the 400 that a server returns instead of a 404 for a configuration that was never written.
     """
 
     path: str
@@ -126,7 +128,7 @@ SYSTEM_OMISSIONS: Final = {
     "sys/config": "CORS, audited request headers and other server settings: set them again",
     "sys/audit": "audit devices: enable them on the target",
 }
-SYSTEM_LISTINGS: Final = {
+SYSTEM_OMISSIONS_TO_LIST: Final = {
     "sys/namespaces/": "namespace: import it separately with -from-namespace",
     "sys/quotas/rate-limit/": "quota: create it again",
     "sys/quotas/lease-count/": "quota: create it again",

@@ -8,7 +8,7 @@ from strongroom_client.response import Body
 from strongroom_node.cli.importer.servers import ReadOnlyServer, TargetServer
 
 RecordIntent = Callable[[Body], None]
-"""Records the item's expected state on the target after the next write, in the form of `Collection.project`."""
+"""Records the item's expected state on the target after the next write, as `Collection.project` would return it."""
 
 
 class NotImportable(Exception):

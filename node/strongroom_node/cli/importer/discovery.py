@@ -17,7 +17,7 @@ from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.transit import TransitKeys
 
 _NEW_MOUNTS: Final = "new mounts"
-"""The state's collection of the mounts that the import is enabling, until a round has written their configuration."""
+"""The state file's key for the mounts that the import enables. A mount is listed until a copy round completes."""
 
 
 async def run_round(migration: Migration, import_round: Round) -> None:
@@ -48,7 +48,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
         omissions = catalog.AUTH_OMISSIONS if path.startswith("auth/") else catalog.ENGINE_OMISSIONS
         await _report_omissions(migration, path, omissions.get(normalize_mount_type(entry), {}))
     migration.omissions.update(catalog.SYSTEM_OMISSIONS.items())
-    await _report_omissions(migration, "", catalog.SYSTEM_LISTINGS)
+    await _report_omissions(migration, "", catalog.SYSTEM_OMISSIONS_TO_LIST)
     await import_round.visit(
         [
             ACLPolicies(migration, "policies", "sys/policies/acl/"),
@@ -66,7 +66,10 @@ async def run_round(migration: Migration, import_round: Round) -> None:
 
 
 def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
-    """Return whether the state has items of another mount at this path. A key is a path, an accessor and a prefix."""
+    """Return whether the state has items of an earlier mount at this path.
+
+    A collection's key in the state consists of the mount path, the mount accessor and a prefix.
+    """
     current_prefix = f"{path} {entry['accessor']} "
     return any(key.startswith(f"{path} ") and not key.startswith(current_prefix) for key in state.list_collections())
 

@@ -77,7 +77,7 @@ class GroupMembers(_IdentityCollection):
         super().__init__(migration, "group member lists", "identity/group/id/", "group members")
 
     def locate(self, name: str) -> str:
-        """Return a path that differs from the group's."""
+        """Return the member list's path in reports, which must differ from the path of the group itself."""
         return f"{self.prefix}{name} (members)"
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:

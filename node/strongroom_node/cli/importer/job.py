@@ -48,7 +48,7 @@ class ImportJob:
 
     @classmethod
     async def connect(cls, source: ReadOnlyServer, target: TargetServer, state_path: str) -> "ImportJob":
-        """Identify both servers before either gets a token, and check that the target allows an import."""
+        """Read both cluster IDs before sending any token, and check that the target allows an import."""
         cluster_ids = [await source.read_cluster_id(), await target.read_cluster_id()]
         if cluster_ids[0] == cluster_ids[1] and source.namespace == target.namespace:
             raise ImportFailed(f"{source.address} and {target.address} are the same cluster; check -from and -address")

@@ -13,10 +13,13 @@ from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 from strongroom_node.cli.importer.state import encode_canonical
 
 REQUEST_DATA_BYTES_MAX: Final = 2 << 20
-"""A history with more data is split across requests. With one more escaped version, a body stays below 7 MiB."""
+"""The amount of version data above which a history is split across requests.
+
+A request may exceed this by one version. Even with JSON escaping, its body stays below 7 MiB.
+"""
 
 VERSIONS_MAX: Final = 10_000
-"""The target's limit."""
+"""The maximum number of versions that the target accepts for one secret."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -127,7 +130,7 @@ class VersionedSecrets(UnversionedSecrets):
         self._absent_on_target: set[str] = set()
 
     async def list_names(self) -> list[str]:
-        """Return the source's names, and note whether the target's mount is empty, which saves a read for each."""
+        """Return the source's names. If the target's mount is empty, mark them as absent there, to save a read each."""
         names = await super().list_names()
         with suppress(ItemFailed):
             if names and not self.is_target_missing and not await self.migration.target.list_names(self.prefix):
@@ -182,7 +185,7 @@ class VersionedSecrets(UnversionedSecrets):
                 continue
             if data_bytes > REQUEST_DATA_BYTES_MAX:
                 partial_history = {**desired, "current": number - 1, "versions": desired["versions"][: len(versions)]}
-                cas = await self._write_part(name, partial_history, versions, cas, record_intent)
+                cas = await self._write_partial_history(name, partial_history, versions, cas, record_intent)
                 data_bytes = 0
                 versions = list(partial_history["versions"])
                 target_versions = {}
@@ -192,7 +195,7 @@ class VersionedSecrets(UnversionedSecrets):
         record_intent(desired)
         await self._send_history(name, {**desired, "versions": versions}, cas)
 
-    async def _write_part(
+    async def _write_partial_history(
         self, name: str, partial_history: Body, versions: list[Body], cas: str, record_intent: RecordIntent
     ) -> str:
         """Write the first versions of a history, and return the digest for the next request."""

@@ -28,7 +28,7 @@ _LOCKOUT_REQUEST_FIELDS: Final = {
     "user_lockout_counter_reset_duration": "lockout_counter_reset_duration",
     "user_lockout_disable": "lockout_disable",
 }
-"""The names of the lockout settings in a response, and in a request."""
+"""Maps the name of each lockout setting in a response to its name in a request."""
 
 _UNSUPPORTED_SETTINGS: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
 
@@ -92,7 +92,7 @@ class Mounts(Collection):
         )
 
     def check_importable(self, name: str, source: Body, target: Body | None) -> None:
-        """Reject a type that the target does not have, and a path that it uses for another type."""
+        """Reject a type that the target does not have, and a path where the target has a mount of another type."""
         mount_type = self._source_table[name]["type"]
         supported_types = self.migration.target_capabilities[
             "auth_types" if name.startswith("auth/") else "secret_types"

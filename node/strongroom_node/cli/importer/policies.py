@@ -28,7 +28,7 @@ def _list_condition_keys(text: str) -> list[str]:
 
 
 class PasswordPolicies(Collection):
-    """Policies whose text is copied as it is."""
+    """Password policies, whose text is copied unchanged."""
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the policy's text."""
@@ -39,7 +39,10 @@ class PasswordPolicies(Collection):
 
 
 class ACLPolicies(PasswordPolicies):
-    """ACL policies. An auth method that the target already had has another accessor there, also in templates."""
+    """ACL policies.
+
+    An auth method that already existed on the target has a different accessor there, so templates are translated.
+    """
 
     grants_access = True
 

@@ -18,7 +18,7 @@ _OMISSION_RANK_PATTERNS: Final = (
     re.compile(r"\bkey\b"),
     re.compile(r"not return"),
 )
-"""The order of omissions: the restrictions in policies, other restrictions, keys, and then other secrets."""
+"""Patterns that sort omissions by their reason: conditions in policies, other restrictions, keys, other secrets."""
 
 _VERSION_NUMBERS: Final = re.compile(r" \([\d, ]+\)")
 _COLUMNS: Final = ("total", "created", "updated", "deleted", "equal", "pending", "kept", "problems", "omitted")
@@ -111,8 +111,8 @@ def _summarize_entries(section: str, entries: list[Body]) -> list[str]:
         paths = groups[text]
         examples = ", ".join(paths[:SUMMARY_PATHS_MAX]) + (", ..." if len(paths) > SUMMARY_PATHS_MAX else "")
         lines.append(f"{len(paths):9,}  {text}  [{examples}]")
-    if omitted_count := len(entries) - sum(len(groups[text]) for text in listed_groups):
-        lines.append(f"{omitted_count:9,}  more, in the full report")
+    if unlisted_count := len(entries) - sum(len(groups[text]) for text in listed_groups):
+        lines.append(f"{unlisted_count:9,}  more, in the full report")
     return lines
 
 

@@ -96,8 +96,8 @@ class Round:
         self.outcomes: dict[str, Outcome] = {}
         self.totals: Counter[str] = Counter()
         self._progress = progress
-        self._removed: list[tuple[Collection, list[str]]] = []
-        self._unlisted: set[str] = set()
+        self._deletion_candidates: list[tuple[Collection, list[str]]] = []
+        self._unlisted_paths: set[str] = set()
         self._missing_names: dict[Collection, set[str]] = {}
         self._failed: list[tuple[Collection, str]] = []
 
@@ -117,18 +117,20 @@ class Round:
                 self.totals[collection.kind] += len(names)
             await self._visit_items(collection, names, visited_count, total)
             visited_count += len(names)
-            self._removed.append((collection, sorted(set(self.state.list_names(collection.key)).difference(names))))
+            self._deletion_candidates.append(
+                (collection, sorted(set(self.state.list_names(collection.key)).difference(names)))
+            )
 
     async def finish(self) -> None:
         """Visit the items that the source no longer lists, dependents first, then retry the failed ones.
 
         Deletions come last, because deleting an entity also changes its groups, which would then look edited.
         """
-        for collection, names in reversed(self._removed):
+        for collection, names in reversed(self._deletion_candidates):
             if missing_names := self._missing_names.get(collection):  # these may have been deleted after the listing
                 with suppress(ItemFailed):
                     names.extend(missing_names.difference(await collection.list_names()))
-            self._unlisted.update(map(collection.locate, names))
+            self._unlisted_paths.update(map(collection.locate, names))
             await self._visit_items(collection, names, 0, len(names))
         if self.mode is Mode.COPY:
             for collection, name in list(self._failed):
@@ -168,12 +170,12 @@ class Round:
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
         else:
-            is_listed = path not in self._unlisted
+            is_listed = path not in self._unlisted_paths
             self.outcomes[path] = Outcome(collection.kind, status, reason, is_listed, collection.location)
 
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
         source = await collection.read(collection.migration.source, name)
-        if source is None and not collection.lists_absent_items and collection.locate(name) not in self._unlisted:
+        if source is None and not collection.lists_absent_items and collection.locate(name) not in self._unlisted_paths:
             self._missing_names.setdefault(collection, set()).add(name)
             return Status.FAILED, "the source lists this name, but returns nothing for it"
         item_state = await self._read(collection, name, source)

@@ -14,7 +14,7 @@ CONCURRENCY: Final = 8
 """Requests in flight per server: enough to hide latency, and few enough for a source that still serves its clients."""
 
 RETRIES_MAX: Final = 6
-"""The delays add up to between 8 and 16 seconds, which outlasts a failover."""
+"""The retries per request. Their delays add up to between 8 and 16 seconds, which outlasts a failover."""
 
 _NOT_VAULT_HINT: Final = "but not with Vault's JSON; check the proxy or load balancer"
 _SOURCE_HINTS: Final = {
@@ -33,7 +33,7 @@ class ItemFailed(Exception):
 
     @property
     def status(self) -> int:
-        """The status with which the server itself responded, or 0."""
+        """The HTTP status from the server itself, or 0 if a proxy responded or there was no error response."""
         cause = self.__cause__
         return cause.status if isinstance(cause, RequestFailed) and not cause.is_raw else 0
 

@@ -30,7 +30,7 @@ _READ_ONLY_FIELDS: Final = frozenset({"name", "key", "role_id", "status", "token
 """Response fields that are not reported as omitted if the target does not accept them."""
 
 _IMPLIED_DEFAULTS: Final = {"issuer_ref": "default"}
-"""OpenBao's defaults of fields that the target lacks, and that describe how the target behaves anyway."""
+"""OpenBao's default values that match the target's behaviour, so a target that lacks the field omits nothing."""
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -71,7 +71,7 @@ def encode_value(value: Any, field_type: str, stored: Any) -> Any:
 class SettingCollection(Collection):
     """One configuration, or the roles or users under a prefix. Only the fields that the target declares are copied.
 
-    With `is_mount_new`, the import has enabled the mount, so a configuration without a baseline is a default.
+    `is_mount_new` means that the import enabled the mount, so a configuration without a baseline may be replaced.
     """
 
     def __init__(self, migration: Migration, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:
@@ -171,7 +171,7 @@ class SettingCollection(Collection):
                 await self._write_fields(name, source, created_document)
 
     async def _write_fields(self, name: str, source: Body, target: Body | None) -> None:
-        """Send an empty field only if it changes something, because not every path accepts it."""
+        """Write the fields. An empty value is sent only to clear the target's, because some paths reject it."""
         fields = await self._load_fields(name)
         body = {}
         for field, value in self._select_fields(name, source, fields).items():
@@ -211,7 +211,7 @@ class UserpassUsers(SettingCollection):
 
 
 class TokenRoles(SettingCollection):
-    """Token roles. A deprecated field such as `period` is returned only if it was written without its successor."""
+    """Token roles. A deprecated field such as `period` is returned only if it was set instead of `token_period`."""
 
     def _complete_body(self, body: Body, source: Body, _target: Body | None) -> Body:
         for field in _DEPRECATED_TOKEN_FIELDS:

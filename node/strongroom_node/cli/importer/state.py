@@ -1,7 +1,7 @@
 """The state file: a journal of item baselines, one JSON value per line, from which an import resumes.
 
-It has names and fingerprints. A fingerprint is an HMAC under a key that only the target has, so the file does not allow
-guessing a value.
+The file holds only names and fingerprints. A fingerprint is an HMAC under a key that the target provides and the file
+lacks, so a value cannot be brute-forced from the file.
 """
 
 import fcntl

@@ -1,7 +1,7 @@
 """Exportable transit keys.
 
-Keys are read from `export`, not from `backup`: a backup changes the key's record on the source, and needs a second
-setting that cannot be undone.
+Keys are read from `export`, not from `backup`: a backup changes the key's record on the source, and needs
+`allow_plaintext_backup`, which cannot be turned off again.
 """
 
 import re

@@ -42,7 +42,7 @@ class ValueSource:
 
 
 def decode_value(value: Value, report: NoticeCollector) -> Any:
-    """Convert a node to scalars, lists, dicts and `ValueSource`s. Raises HCLError."""
+    """Convert an HCL value to scalars, lists, dicts and `ValueSource`s. Raises HCLError."""
     if isinstance(value, Literal):
         return value.value
     if isinstance(value, ListValue):

@@ -34,7 +34,7 @@ _NAME_PATTERN: Final = r"[A-Za-z_][A-Za-z0-9_-]*"
 
 @dataclass(frozen=True, slots=True)
 class InitialRequest:
-    """One `request` block. `fields` and `condition`, which is its stanza's `when`, may contain `ValueSource`s."""
+    """One `request` block. `condition` is its stanza's `when`. `fields` and `condition` may contain `ValueSource`s."""
 
     stanza: str
     name: str

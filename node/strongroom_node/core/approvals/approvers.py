@@ -64,7 +64,10 @@ class Approvers:
         return participant.namespace, participant.entity_id if entity is None else entity.id
 
     def _resolve_context(self, participant: Participant, namespace: str) -> IdentityContext | None:
-        """Return an active entity as a namespace sees it; None also if the entity's home is below that namespace."""
+        """Return a participant's identity in a namespace.
+
+        Returns None if the participant has no active entity, or if its home is a descendant of that namespace.
+        """
         homes = list(self._stores)
         home_depth = homes.index(participant.namespace)
         target_depth = homes.index(namespace)

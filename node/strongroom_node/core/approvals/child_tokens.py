@@ -15,8 +15,8 @@ _WILDCARD: Final = re.compile(r"[*+]")
 class ChildAccess:
     """Estimates where a new token has access. If in doubt, it assumes access.
 
-    `has_spellings` is true of a path with a name that has several spellings, and `is_in_child_namespace` of a path that
-    leads into another namespace.
+    `has_spellings` returns whether a path contains a name with several spellings. `is_in_child_namespace` returns
+    whether a path leads into a child namespace.
     """
 
     acl: ACL
@@ -38,8 +38,8 @@ class ChildAccess:
         return not directory or self.acl.may_grant_below(directory)
 
     def _may_create_tokens(self) -> bool:
-        has_role = self.acl.may_grant_below("auth/token/create/")
-        return has_role or self._has_capabilities("auth/token/create", "auth/token/create-orphan")
+        may_use_token_role = self.acl.may_grant_below("auth/token/create/")
+        return may_use_token_role or self._has_capabilities("auth/token/create", "auth/token/create-orphan")
 
     def _has_capabilities(self, *paths: str) -> bool:
         return any(self.acl.capabilities(path) != ["deny"] for path in paths)

@@ -13,7 +13,7 @@ from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
 
 _NONCE: Final = bytes(12)
-"""Each key is derived from a new random token, and encrypts one message."""
+"""A fixed AES-GCM nonce. It is safe because each key is derived from a new random token, and encrypts one message."""
 
 
 class RequiredFactor(msgspec.Struct, frozen=True):
@@ -49,7 +49,7 @@ class PendingRequest(msgspec.Struct, frozen=True):
     requester_token_key: str
     display_name: str
     client: str
-    """Groups the requests that count towards one requester's limit."""
+    """A hash that identifies the requester, for the limit on one requester's pending requests."""
     factors: tuple[RequiredFactor, ...]
     passed_mfa_methods: tuple[str, ...] = ()
     authorizations: tuple[Participant, ...] = ()
@@ -89,7 +89,7 @@ def _list_homes(namespaces: tuple[Namespace, ...], count: int, entry: TokenEntry
     return [namespace.token_home for namespace in namespaces] or [entry.namespace] * count
 
 
-def derive_client(entry: TokenEntry, entity_id: str) -> str:
+def derive_client_hash(entry: TokenEntry, entity_id: str) -> str:
     """Derive `PendingRequest.client`. Tokens without an entity are one client if they have the same policies."""
     client_id = entity_id or derive_client_id(entry.policies, entry.namespace)
     return hashlib.sha256(f"{entry.namespace}/{client_id}".encode()).hexdigest()[:32]

@@ -1,4 +1,4 @@
-"""The approval step of the pipeline: stores a controlled request, and later runs it at most once.
+"""The approval step of the pipeline: stores a request that needs approval, and later runs it at most once.
 
 An unwrap sends the stored request through the whole pipeline again, with the requester's token. Right before the engine
 is called, this step deletes the request and waits for that to commit. Only one of several concurrent unwraps succeeds.
@@ -17,7 +17,7 @@ from strongroom_node.core.approvals.approvers import Approvers
 from strongroom_node.core.approvals.records import (
     Participant,
     PendingRequest,
-    derive_client,
+    derive_client_hash,
     list_factors,
     list_mfa_methods,
 )
@@ -38,22 +38,22 @@ from strongroom_storage.transaction import Transaction
 
 REASON_HEADER: Final = "X-Strongroom-Reason"
 REASON_CHARACTERS_MAX: Final = 1024
-"""A few sentences."""
+"""The maximum length of the reason that a requester or an approver gives: a few sentences."""
 
 DEFAULT_TTL_SECONDS: Final = 24 * 3600.0
-"""Vault's default."""
+"""How long a request waits for approval if its control groups set no TTL, as in Vault."""
 
 STORED_REQUEST_BYTES_MAX: Final = 256 << 10
-"""The size of a stored request with its headers. A namespace's pending requests then take at most about 512 MiB."""
+"""The size limit of a stored request with its headers. It bounds a namespace's pending requests to about 512 MiB."""
 
 NOT_APPROVED: Final = "request needs further approval"
 """Vault's message, which clients match."""
 
 _EVENT_TEXT_BYTES_MAX: Final = 512
-"""Four texts of this size fit into an event."""
+"""The size to which each free-text field of an event is truncated, so that all four fit into the event."""
 
 _REQUIRED_FORMAT: Final = 4
-"""Older nodes cannot unwrap a pending request."""
+"""The format that all nodes must support, because older nodes cannot unwrap a pending request."""
 
 
 @dataclass(slots=True)
@@ -67,10 +67,10 @@ class ApprovalState:
 
 
 class ApprovalStep:
-    """Defers and runs the controlled requests of one namespace.
+    """Defers and runs one namespace's controlled requests: those that need a control group's approval.
 
-    `run_request` handles a request from the start. `find_home` returns the step of a token's namespace, or None if that
-    is this one.
+    `run_request` sends a request through the whole pipeline. `find_home` returns the step of a token's namespace, or
+    None for a token of this namespace.
     """
 
     def __init__(
@@ -91,7 +91,7 @@ class ApprovalStep:
 
     @property
     def approvers(self) -> Approvers:
-        """Return the resolver of participants. Do not keep it across an `await`: an ancestor may be closed."""
+        """Return the current `Approvers`. Do not keep it across an `await`: an ancestor namespace may be closed."""
         return Approvers(self._acl_resolver.list_identity_stores())
 
     def emit_event(self, tx: Transaction, action: str, pending: PendingRequest, actor: Participant) -> None:
@@ -172,7 +172,7 @@ class ApprovalStep:
             requester=requester,
             requester_token_key=entry.key,
             display_name=entry.display_name,
-            client=derive_client(entry, requester.entity_id),
+            client=derive_client_hash(entry, requester.entity_id),
             factors=list_factors(decision, entry),
             passed_mfa_methods=list_mfa_methods(decision, entry),
         )

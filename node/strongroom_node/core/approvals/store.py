@@ -30,13 +30,13 @@ from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 PENDING_MAX: Final = 1024
-"""Pending requests of one namespace. Each new request and each listing reads the whole index."""
+"""The limit on one namespace's pending requests. Each new request and each listing reads the whole index."""
 
 PENDING_PER_CLIENT_MAX: Final = 32
-"""More than approvers review for one requester, and a small part of `PENDING_MAX`."""
+"""The limit on one requester's pending requests: more than approvers would review, and far below `PENDING_MAX`."""
 
 _REMOVALS_MAX: Final = 64
-"""Obsolete index entries that one new request removes."""
+"""The maximum number of obsolete index entries that one new request removes."""
 
 _INDEX_PREFIX: Final = "pending/"
 _CONFIG_KEY: Final = "config"
@@ -124,7 +124,7 @@ class ApprovalStore:
         return info, pending
 
     def put_in_transaction(self, tx: Transaction, pending: PendingRequest) -> None:
-        """Store the new state of a request. A denial also deletes what the request would have sent."""
+        """Store the new state of a request. A denial also deletes the encoded request and its data."""
         cubbyhole_tx = tx.at(self._cubbyholes)
         cubbyhole_tx.put(pending.key + _RECORD_SUFFIX, msgspec.json.encode(pending))
         if pending.denial is not None:

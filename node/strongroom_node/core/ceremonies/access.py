@@ -17,20 +17,20 @@ class CeremonyFamily(StrEnum):
 
 
 class CeremonyAccess:
-    """The current setting. Without one, all ceremonies are open, as they were before Vault 2.0."""
+    """The value of `enable_unauthenticated_access`. If it is unset, no ceremony needs a token, as before Vault 2.0."""
 
     def __init__(self) -> None:
-        self._open_families: Collection[str] | None = None
+        self._unauthenticated_families: Collection[str] | None = None
 
-    def configure(self, open_families: Collection[str] | None, *, is_dev: bool = False) -> None:
+    def configure(self, unauthenticated_families: Collection[str] | None, *, is_dev: bool = False) -> None:
         """Apply the setting at the start or on a reload. None means that it is not set."""
-        self._open_families = open_families
-        if open_families is None and not is_dev:
+        self._unauthenticated_families = unauthenticated_families
+        if unauthenticated_families is None and not is_dev:
             _log.warning(
                 "rekey and root token generation need no token, unlike in Vault 2.0",
                 hint="set enable_unauthenticated_access = [] to require one",
             )
-        if unknown_families := sorted(set(open_families or ()) - set(CeremonyFamily)):
+        if unknown_families := sorted(set(unauthenticated_families or ()) - set(CeremonyFamily)):
             _log.warning(
                 "enable_unauthenticated_access has values that name no operation, and are ignored",
                 values=",".join(unknown_families),
@@ -38,5 +38,5 @@ class CeremonyAccess:
             )
 
     def needs_token(self, family: CeremonyFamily) -> bool:
-        """Return whether every step of a ceremony needs a token that its path's policy allows."""
-        return self._open_families is not None and family not in self._open_families
+        """Return whether every step of a ceremony needs a token whose policies allow the step's path."""
+        return self._unauthenticated_families is not None and family not in self._unauthenticated_families

@@ -70,7 +70,7 @@ class AutoUnsealer:
         self._logged_migration_pending: bool | None = None
 
     async def start(self, sleep: Sleep = asyncio.sleep) -> None:
-        """Try once, then retry in the background if the seal is unreachable. Call it again after initialization.
+        """Try once, then retry in the background if the seal is unreachable. Call again after initialization.
 
         Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
         stored key or that key does not unseal the store, and any error from preparing the node to serve.

@@ -84,15 +84,15 @@ class JoinBody(msgspec.Struct):
         return "<JoinBody>"
 
 
-def parse_body(kind: type[B], body: object) -> B:
-    """Convert `body` to `kind`. Unknown fields are ignored, and names are case-insensitive. Raises BadRequest."""
+def parse_body(body_type: type[B], body: object) -> B:
+    """Convert `body` to `body_type`. Unknown fields are ignored, and names are case-insensitive. Raises BadRequest."""
     if body is None:
         body = {}
     if not isinstance(body, dict):
         raise BadRequest("failed to decode JSON input: the body must be an object")
     fields: dict[str, Any] = {str(name).lower(): value for name, value in body.items() if value is not None}
     try:
-        return msgspec.convert(fields, kind)
+        return msgspec.convert(fields, body_type)
     except msgspec.ValidationError as error:
         # msgspec's messages contain types and field names, never values
         raise BadRequest(f"failed to decode JSON input: {error}") from None

@@ -126,7 +126,7 @@ async def handle_token_attempt(ceremony: GenerateRoot, request: CeremonyRequest)
 
 
 async def handle_token_update(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
-    """Submit a share to the generation of a token."""
+    """Submit a key share for the generation of a root token or a DR operation token."""
     return await ceremony.submit_share(*_parse_share(request.body), is_authorized=request.is_authorized)
 
 
@@ -148,7 +148,7 @@ def _bind_unseal_rekey(handler: RekeyHandler) -> Handler:
 
 def _bind_recovery_rekey(handler: RekeyHandler) -> Handler:
     async def handle(seal_manager: SealManager, request: CeremonyRequest) -> CeremonyResponse:
-        if not seal_manager.has_recovery_keys:
+        if not seal_manager.uses_auto_unseal:
             raise BadRequest("recovery rekeying not supported")
         return await handler(seal_manager.rekey_recovery, request)
 

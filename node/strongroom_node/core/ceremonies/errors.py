@@ -15,7 +15,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRef
 
 @contextmanager
 def translate_errors(prefix: str = "") -> Iterator[None]:
-    """Translate the storage layer's errors, adding `prefix` to those caused by key shares.
+    """Translate the storage layer's errors, prepending `prefix` to the messages of those caused by key shares.
 
     Wrong shares and wrong share counts are client errors and return 400, even where Vault returns 500.
     """

@@ -26,11 +26,11 @@ class GenerateRoot:
         self,
         key_store: RootKeyStore,
         create_token: Callable[[], Awaitable[str]],
-        discard_token: Callable[[str], Awaitable[None]],
+        revoke_token: Callable[[str], Awaitable[None]],
     ) -> None:
         self._key_store = key_store
         self._create_token = create_token
-        self._discard_token = discard_token
+        self._revoke_token = revoke_token
         self._attempt: RootGeneration | None = None
 
     def reset(self) -> None:
@@ -78,7 +78,7 @@ class GenerateRoot:
         return self.get_status(generated_otp)
 
     async def cancel(self, *, is_authorized: bool = False) -> None:
-        """Cancel the attempt, if any. Raises PermissionDenied if that requires a token and the caller has none."""
+        """Cancel any attempt. Raises PermissionDenied if it was started with a token and the caller has none."""
         self._require_unsealed()
         await self._key_store.run_exclusive(lambda: self._cancel_attempt(is_authorized=is_authorized))
 
@@ -119,7 +119,7 @@ class GenerateRoot:
         with translate_errors("failed to compute root key: "):
             key = combine_shares(shares, share_plan.threshold)
         with translate_errors("root generation aborted: "):
-            await self._key_store.authenticate_offline(key)
+            await self._key_store.authenticate_with_verifier(key)
         response = self._build_response(attempt, share_plan.threshold, await self._create_encoded_token(attempt))
         self.reset()
         return response
@@ -148,7 +148,7 @@ class GenerateRoot:
                     return base64.b64encode(mask_token(token, attempt.otp)).decode().rstrip("=")
                 return base64.b64encode(parse_recipient(attempt.pgp_key).encrypt(token.encode())).decode()
         except (BadRequest, SealError, RuntimeError):
-            await self._discard_token(token)
+            await self._revoke_token(token)
             raise
 
     def _require_unsealed(self) -> None:

@@ -90,9 +90,9 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
 
 
 def _apply_to_recovery_keys(body: InitBody, seal_type: str) -> tuple[InitBody, tuple[str, ...]]:
-    """Read the fields for unseal keys as those for recovery keys, and return the body with a warning.
+    """Copy the unseal key fields to their recovery key counterparts, and return the new body and any warning.
 
-    Raises BadRequest if the request sets both with different values: either choice would surprise the operator.
+    Raises BadRequest if a field and its counterpart have different values: either choice would surprise the operator.
     """
     provided_fields = {name: recovery_name for name, recovery_name in _RECOVERY_FIELDS.items() if getattr(body, name)}
     if not provided_fields:

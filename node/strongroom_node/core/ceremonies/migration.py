@@ -34,8 +34,8 @@ class SealMigration:
         """Return whether the stored keys are still wrapped by a seal other than the configured one."""
         return self._key_store.active_seal is not self._key_store.seal
 
-    async def check_share(self, *, migrate: bool) -> bool:
-        """Return whether a share counts toward a migration. Raises Vault's BadRequest if `migrate` is wrong."""
+    async def check_migrate_option(self, *, migrate: bool) -> bool:
+        """Return whether a migration is pending. Raises BadRequest if the unseal request's `migrate` is wrong."""
         with translate_errors():
             self._key_store.check_seal_type()
             await self._key_store.resolve_active_seal()

@@ -9,7 +9,7 @@ from typing import Any, Final
 from strongroom_storage.seal.errors import SharePlanInvalid
 
 KEY_CHARACTERS_MAX: Final = 64 * 1024
-"""A key with a dozen signatures and a photo is smaller. The owner of a larger key can export a minimal one."""
+"""The limit for a base64 public key. A dozen signatures and a photo fit; a larger key can be exported without them."""
 
 
 @dataclass(frozen=True, slots=True)

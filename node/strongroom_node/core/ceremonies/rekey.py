@@ -94,7 +94,7 @@ class Rekey:
         """Return whether this is the recovery rekey of a cluster that was initialized without recovery keys."""
         return self._is_recovery and self._key_store.seal.stores_keys and self._key_store.read_share_plan() == NO_PLAN
 
-    async def create_first_keys(self, body: RekeyBody) -> dict[str, Any]:
+    async def create_first_recovery_keys(self, body: RekeyBody) -> dict[str, Any]:
         """Generate the first recovery keys, for which there are no old shares to collect. Raises BadRequest.
 
         The caller must have checked a token, which is the only authorization.
@@ -122,7 +122,7 @@ class Rekey:
         self._warning_sources.append(list_warnings)
 
     async def cancel(self, *, is_authorized: bool = False) -> None:
-        """Cancel the rekey, if any. Raises PermissionDenied if that requires a token and the caller has none."""
+        """Cancel the rekey, if any. Raises PermissionDenied if it was started with a token and the caller has none."""
         self._require_unsealed()
         await self._key_store.run_exclusive(lambda: self._cancel_rekey(is_authorized=is_authorized))
 

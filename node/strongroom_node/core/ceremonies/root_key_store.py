@@ -226,7 +226,7 @@ class RootKeyStore:
         return (SEAL_CONFIG_PATH.encode(), ROOT_KEY_PATH.encode())
 
     async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> None:
-        """Raise BadRequest unless this seal could unseal a snapshot with these records, as far as it can check.
+        """Raise BadRequest if a snapshot's seal records, read with `get_record`, show that this seal cannot unseal it.
 
         Restoring a snapshot that no node can unseal would destroy the cluster. Raises Unavailable if the seal is
         unreachable.
@@ -274,7 +274,7 @@ class RootKeyStore:
             return
         await self.check_recovery_key(key)
 
-    async def authenticate_offline(self, key: bytes) -> None:
+    async def authenticate_with_verifier(self, key: bytes) -> None:
         """Authenticate like `authenticate`, but without the seal if the recovery key has a current verifier."""
         blob = self.barrier.get_plain(RECOVERY_KEY_PATH)
         verifier = self._read_current_verifier()
@@ -294,7 +294,7 @@ class RootKeyStore:
     async def build_rewrapped_records(self) -> dict[str, bytes]:
         """Build the records that rewrap the stored keys with the seal's current key, and renew a stale verifier.
 
-        Returns none if everything is current, or a migration is pending.
+        Returns no records if everything is current, or a migration is pending.
         """
         if self.active_seal is not self.seal:
             return {}
@@ -383,6 +383,7 @@ async def check_probe(seal: Seal, probe: bytes) -> None:
 
 
 async def _wrap_root(seal: Seal, root_key: bytes) -> dict[str, bytes]:
+    """Wrap the root key and the join key derived from it, and return both records by path."""
     return {
         ROOT_KEY_PATH: await _wrap_verified(seal, _ROOT_PURPOSE + root_key),
         JOIN_KEY_PATH: await _wrap_verified(seal, _JOIN_PURPOSE + derive_join_key(root_key).reveal()),

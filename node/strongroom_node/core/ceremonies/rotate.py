@@ -57,15 +57,15 @@ async def configure_rotation(
     """Update the provided settings. `interval` is seconds or a duration string. Raises BadRequest or Sealed."""
     with translate_errors():
         current_config = barrier.keyring.rotation
-    operations = current_config.operations_max if max_operations is None else max_operations
-    if not OPERATIONS_MAX_MIN <= operations <= OPERATIONS_MAX_DEFAULT:
+    operations_max = current_config.operations_max if max_operations is None else max_operations
+    if not OPERATIONS_MAX_MIN <= operations_max <= OPERATIONS_MAX_DEFAULT:
         raise BadRequest(f"max_operations must be in the range [{OPERATIONS_MAX_MIN},{OPERATIONS_MAX_DEFAULT}]")
     try:
-        seconds = current_config.interval_seconds if interval is None else int(parse_duration(interval))
+        interval_seconds = current_config.interval_seconds if interval is None else int(parse_duration(interval))
     except DurationInvalid as error:
         raise BadRequest(str(error)) from error
-    if seconds and seconds < INTERVAL_SECONDS_MIN:
+    if interval_seconds and interval_seconds < INTERVAL_SECONDS_MIN:
         raise BadRequest(f"interval must be greater or equal to {format_duration(INTERVAL_SECONDS_MIN)}")
     is_enabled = current_config.is_enabled if enabled is None else enabled
     with translate_errors():
-        await barrier.keyring.set_rotation(RotationConfig(operations, seconds, is_enabled))
+        await barrier.keyring.set_rotation(RotationConfig(operations_max, interval_seconds, is_enabled))

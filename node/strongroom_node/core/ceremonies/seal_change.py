@@ -155,7 +155,7 @@ class SealChange:
         old_wrapped_keys = self._read_wrapped_keys()
         with translate_errors("key verification failed, submit all keys again: "):
             root_key = barrier.keys.root_key()
-            await key_store.authenticate_offline(combined_key)
+            await key_store.authenticate_with_verifier(combined_key)
         try:
             records = await key_store.build_seal_records(attempt.seal, root_key, combined_key)
         except SealError as error:
@@ -172,7 +172,7 @@ class SealChange:
         await self._staged.adopt(attempt.seal)
 
     async def _verify_seal_on_nodes(self, attempt: _Attempt) -> None:
-        """Raise unless the new seal round-trips here, and every node that is not skipped unwraps its output."""
+        """Raise unless the new seal wraps and unwraps a probe here, and every node that is not skipped unwraps it."""
         try:
             probe = await wrap_probe(attempt.seal)
         except SealError as error:

@@ -1,7 +1,7 @@
 """Watches the health of an auto-unseal seal while the node is unsealed.
 
-The next start depends on the seal, so an outage is logged now. The stored keys are rewrapped after the seal's key has
-rotated.
+An outage is logged at once, because the node could not unseal after a restart. The stored keys are rewrapped after the
+seal's key has rotated.
 """
 
 import asyncio
@@ -24,7 +24,8 @@ log = structlog.get_logger("core")
 class SealHealthMonitor:
     """Periodic health checks of a seal.
 
-    `maintain` runs after each successful check, and is retried after a StorageError.
+    `maintain` rewraps the stored keys if necessary. It runs after each successful check, and is retried after a
+    StorageError.
     """
 
     def __init__(

@@ -39,7 +39,7 @@ The transfer continues afterwards, but clients time out after a minute.
 """
 
 INVITATION_TIMEOUT_SECONDS = 5.0
-"""How long a share waits for a joining node's invitation: enough for two join attempts."""
+"""How long an unseal request waits until this joining node is invited: enough for two join attempts."""
 
 
 async def _do_nothing(*_arguments: str) -> None:
@@ -61,7 +61,7 @@ class SealManager:
         create_root_token: Callable[[], Awaitable[str]],
         on_unsealed: Callable[[], Awaitable[None]],
         on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
-        discard_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
+        revoke_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
         before_init: Callable[[], Awaitable[None]] = _do_nothing,
         on_root_key_change: OnRootKeyChange = build_no_records,
         get_node_info: Callable[[], NodeInfo] = _build_empty_node_info,
@@ -78,7 +78,7 @@ class SealManager:
         `before_init` makes the log accept writes, if that requires a cluster. `on_root_key_change` is called before a
         new root key takes effect, and returns the records to replace with it.
 
-        `create_root_token` stores and returns a root token, and `discard_root_token` revokes one that could not be
+        `create_root_token` stores and returns a root token, and `revoke_root_token` revokes one that could not be
         delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
         nodes.
         """
@@ -106,7 +106,7 @@ class SealManager:
         self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, build_no_records, is_recovery=True)
-        self.generate_root = GenerateRoot(self.key_store, create_root_token, discard_root_token)
+        self.generate_root = GenerateRoot(self.key_store, create_root_token, revoke_root_token)
         self.staged = StagedSeal(self.key_store, self._use_seal)
         self.seal_change = SealChange(self.key_store, self.staged, peers)
 
@@ -121,7 +121,7 @@ class SealManager:
         return self._barrier.is_sealed
 
     @property
-    def has_recovery_keys(self) -> bool:
+    def uses_auto_unseal(self) -> bool:
         """Return whether the seal is an auto-unseal seal, for which operators hold recovery keys."""
         return self.key_store.seal.stores_keys
 
@@ -137,7 +137,7 @@ class SealManager:
         await self.auto_unsealer.start(sleep)
 
     def stage_seal(self, seal: Seal | None) -> None:
-        """Stage the seal of a reloaded configuration, or none. Cancels a seal change, which was for another seal."""
+        """Stage the seal of a reloaded configuration, or none, and cancel any seal change to the previous one."""
         self.seal_change.reset()
         self.staged.replace(seal)
 
@@ -152,7 +152,7 @@ class SealManager:
     async def maintain_seal(self) -> None:
         """Commit a migration prepared on this node, and rewrap the stored keys with the seal's current key.
 
-        A standby leaves both to the active node, so call this again when it becomes active. Raises StorageError.
+        A standby writes nothing, so call this again when this node becomes active. Raises StorageError.
         """
         await self.key_store.run_exclusive(self._maintain_seal)
 
@@ -250,8 +250,8 @@ class SealManager:
             status["removed_from_cluster"] = True
         if node_info.is_on_hold:
             status["on_hold"] = True
-        status["recovery_seal"] = self.has_recovery_keys
-        if self.has_recovery_keys:
+        status["recovery_seal"] = self.uses_auto_unseal
+        if self.uses_auto_unseal:
             status["recovery_seal_type"] = "shamir"
         return status | {"storage_type": node_info.storage_type}
 
@@ -317,8 +317,8 @@ class SealManager:
             log.info("sealed")
 
     async def _use_seal(self, seal: Seal) -> None:
-        if seal.stores_keys != self.has_recovery_keys:
-            # A rekey was planned for the other kind of shares: it would leave one unseal key, or hand out useless keys.
+        if seal.stores_keys != self.uses_auto_unseal:
+            # A rekey started for the other kind of shares would leave a single unseal key, or return useless keys.
             self.rekey.reset()
             self.rekey_recovery.reset()
         self.key_store.use_seal(seal)
@@ -327,7 +327,7 @@ class SealManager:
         await self._seal_tasks.stop()
         self._seal_tasks.start("seal", seal.run)
         self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, self._clock)
-        if self.has_recovery_keys and not self.is_sealed:
+        if self.uses_auto_unseal and not self.is_sealed:
             self._health_tasks.start("seal health", self.health_monitor.run)
 
     async def _shut_down(self) -> None:
@@ -351,7 +351,7 @@ class SealManager:
             await self._seal_barrier()
             raise
         self.auto_unsealer.mark_unsealed()
-        if self.has_recovery_keys:
+        if self.uses_auto_unseal:
             self._health_tasks.start("seal health", self.health_monitor.run)
         log.info("unsealed")
 

@@ -25,7 +25,7 @@ ADOPT: Final = "seal-adopt"
 REQUEST_KINDS: Final = frozenset({CHECK, ADOPT})
 
 PEER_TIMEOUT_SECONDS: Final = 20.0
-"""Enough for a few KMS calls; two rounds still fit into the 60 seconds after which clients time out."""
+"""The timeout for a peer's response. It allows a few KMS calls, and both requests fit into a client's 60 s timeout."""
 
 _SEAL_TYPE_FIELD: Final = "seal"
 _RESULT_FIELD: Final = "result"
@@ -34,7 +34,7 @@ _REASON_BYTES_MAX: Final = 512
 
 
 class Peer(NamedTuple):
-    """Another node. Messages include its API address too, because its id may be a generated UUID."""
+    """Another node. Error messages include its API address too, because its id may be a generated UUID."""
 
     api_address: str
     send: Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]

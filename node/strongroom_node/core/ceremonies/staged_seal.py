@@ -16,7 +16,10 @@ from strongroom_storage.seal.errors import SealError, SealUnavailable
 from strongroom_storage.seal.protocol import Seal
 
 POLL_INTERVAL_SECONDS: Final = 10.0
-"""Polling covers a missed notification from the active node. It calls the KMS only for an untested seal or record."""
+"""How often a node tries to adopt its staged seal, in case it missed the active node's notification.
+
+A poll calls the KMS only if the seal has not been tested against the stored root key yet.
+"""
 
 log = structlog.get_logger("core")
 

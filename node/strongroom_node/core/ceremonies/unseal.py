@@ -54,7 +54,7 @@ class ShareUnsealer:
 
     @property
     def is_invited(self) -> bool:
-        """Return whether the expected shares are those of a cluster that this node is joining."""
+        """Return whether a cluster has invited this node, which then expects that cluster's key shares."""
         return self._invited_node is not None
 
     def get_status(self) -> dict[str, Any]:
@@ -70,7 +70,7 @@ class ShareUnsealer:
             raise BadRequest("Vault is not initialized")
         with translate_errors("invalid key: "):
             check_share(share)
-        is_migration = await self._migration.check_share(migrate=migrate)
+        is_migration = await self._migration.check_migrate_option(migrate=migrate)
         threshold = self._get_share_plan().threshold
         if threshold < 1:
             raise BadRequest("no recovery key found")

@@ -15,7 +15,7 @@ from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.telemetry.metrics import TENANT_MOUNTS, Metrics
+from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, Metrics
 from strongroom_storage.errors import StorageError
 
 QUEUED_MAX: Final = 256
@@ -47,7 +47,7 @@ class ExternalSystem:
         kind = "the HSM or KMS" if mount.type == "system" else mount.type  # `sys/` owns the external keys
         self._display_name = f'{kind} "{name or mount.path}"'
         self._labels = (
-            {"connection": "", "mount": TENANT_MOUNTS} if is_tenant else {"connection": name, "mount": mount.path}
+            {"connection": "", "mount": TENANT_MOUNT_LABEL} if is_tenant else {"connection": name, "mount": mount.path}
         )
         self._reachability = Reachability()
         self._metrics = metrics
@@ -64,10 +64,10 @@ class ExternalSystem:
             return
         now = self._now()
         if not self._reachability.is_probe_due(now):
-            seconds = max(1.0, self._reachability.probe_at - now)
+            retry_seconds = max(1.0, self._reachability.probe_at - now)
             self._count_rejection()
             raise SystemUnreachable(
-                f"{self._display_name} is unreachable ({self.error}), next retry in {seconds:.0f} s"
+                f"{self._display_name} is unreachable ({self.error}), next retry in {retry_seconds:.0f} s"
             )
         self._reachability.probe_at = now + PROBE_TIMEOUT_SECONDS
 

@@ -1,4 +1,4 @@
-"""The catalog of external plugins: the binaries that an operator has registered, with their versions and pins."""
+"""The catalog of external plugins: the binaries that an operator has registered, and the pinned version of each."""
 
 import re
 from collections.abc import Callable
@@ -20,7 +20,7 @@ KINDS: Final = ("auth", "database", "secret")
 RESERVED_NAMES: Final = frozenset({"cubbyhole", "identity", "plugin", "system", "token"})
 """Types that the core treats specially by their name, so no binary may replace them."""
 VERSIONS_MAX: Final = 100
-"""Versions of one plugin, which share a record."""
+"""The maximum number of versions of one plugin, which are all stored in one record."""
 
 _REQUIRED_FORMAT: Final = 4
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
@@ -118,7 +118,8 @@ class ExternalCatalog:
     def select_version(self, kind: str, name: str, requested_version: str, *, has_builtin: bool) -> str | None:
         """Return the version to store with a new mount or connection, or None if no external plugin serves it.
 
-        Without a requested version, a pin comes first, then the unversioned plugin, the built-in one, and the latest.
+        Without a requested version, the order is: the unversioned plugin, the pinned version, the built-in plugin, the
+        latest version. A pinned version still overrides the stored one when the plugin runs (`find_binary`).
         Raises BadRequest if the plugin lacks the requested version.
         """
         registration = self.get(kind, name)
@@ -138,7 +139,7 @@ class ExternalCatalog:
         return None if has_builtin else max(registration.versions, key=rank_version)
 
     def find_binary(self, kind: str, name: str, version: str) -> PluginBinary:
-        """Return the binary that runs for a stored version; a pin overrides that version. Raises BadRequest."""
+        """Return the binary that runs for a stored version, or for the pinned version if any. Raises BadRequest."""
         registration = self.get(kind, name) or Registration()
         version = registration.pinned_version or version
         if version not in registration.versions:

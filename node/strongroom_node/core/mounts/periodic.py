@@ -13,13 +13,13 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.sdk.mount import Mount
 
 PERIOD_SECONDS: Final = 60.0
-"""Vault's interval, which bounds the precision of periodic work. A mount with nothing due costs one seek."""
+"""The interval between runs of periodic work, as in Vault. A mount with nothing due costs one storage seek."""
 
 HOOK_TIMEOUT_SECONDS: Final = 30.0
 """The timeout for one mount. A mount with more work continues in the next round."""
 
 HOOK_WAIT_SECONDS: Final = 0.1
-"""After this time, the next mount starts concurrently. Most mounts finish sooner, and so run sequentially."""
+"""How long to wait for a mount's hook before starting the next one. Most hooks finish sooner, so few overlap."""
 
 _log = structlog.get_logger("core")
 

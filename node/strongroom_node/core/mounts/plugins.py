@@ -24,7 +24,7 @@ def get_storage_prefix(mount: Mount) -> str:
 
 
 def find_installed_plugins() -> dict[tuple[str, bool], EntryPoint]:
-    """Return the entry points of installed packages, by name and by whether they are auth methods. Takes 7 ms."""
+    """Return the entry points of installed packages, keyed by `(name, is_auth)`. Takes 7 ms."""
     return {
         (name, is_auth): entry_point
         for group, is_auth in ((ENGINES, False), (AUTH_METHODS, True))

@@ -41,7 +41,7 @@ class Route:
     named_paths: Mapping[int, NamedPath] = field(default_factory=dict)
     """The table's paths that contain a name with several spellings, keyed by `id(path)`."""
     has_external_systems: bool = field(init=False)
-    """The type's property, which is too slow to compute for each request."""
+    """A cached copy of `EngineType.has_external_systems`, which is too slow to compute for each request."""
 
     def __post_init__(self) -> None:
         """Precompute `has_external_systems`."""
@@ -62,7 +62,7 @@ class Route:
         return self.mount.path + named_path.build_path(named_path.read(matched[1]))
 
     def find_spelling(self, path: Path) -> Spelling | None:
-        """Return where full paths that match `path` contain a name with several spellings, or None."""
+        """Return the `Spelling` of the name in a declared path, or None if the name has only one spelling."""
         named_path = self.named_paths.get(id(path))
         return None if named_path is None or self.engine.tells_case else named_path.spelling.with_mount(self.mount.path)
 
@@ -134,14 +134,14 @@ class Router:
     def find_built_in(self, path: str, operation: Operation) -> Path | None:
         """Return the declaration of a path below `sys/` or `auth/token/`, or None.
 
-        Only these mounts may declare what happens before a request reaches a pipeline. Every namespace has them.
+        Only their declarations are consulted before a request reaches a pipeline. Every namespace has both mounts.
         """
         route = self.find(path) if path.startswith(("sys/", "auth/token/")) else None
         matched = None if route is None else route.match(path[len(route.mount.path) :], operation)
         return None if matched is None else matched[0]
 
     def list_caller_paths(self) -> frozenset[str]:
-        """Return the paths that declare `describes_caller`."""
+        """Return the paths below `sys/` that describe only their caller; see `Path.describes_caller`."""
         route = self.find("sys/")
         paths = () if route is None else route.table.paths
         return frozenset(f"sys/{path.pattern}" for path in paths if path.describes_caller)

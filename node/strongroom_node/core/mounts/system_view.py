@@ -168,7 +168,7 @@ class MountSystemView:
         self._services.hold.require_no_hold()
 
     async def retry_removals(self, system: str = "") -> None:
-        """Retry a system and its irrevocable leases immediately."""
+        """Probe an external system at the next request, and retry the revocation of its irrevocable leases now."""
         self._services.connections.get_system(self._mount, system).retry()
         await self._services.intents.retry_irrevocable_leases(self._mount.accessor, system)
 

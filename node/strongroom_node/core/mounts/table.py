@@ -164,7 +164,7 @@ class MountTable:
         await tx.commit()
 
     async def move_to_trash(self, tainted_mount: Mount, entry: TrashedMount) -> None:
-        """Replace the entry of a mount without leases by one in the trash. Raises BadRequest if it has changed."""
+        """Move a mount whose leases were revoked to the trash. Raises BadRequest if the mount has changed."""
         with self._view.transaction() as tx:
             self._require_unchanged(tx, tainted_mount)
             tx.delete(_build_storage_key(tainted_mount))
@@ -172,7 +172,7 @@ class MountTable:
         await tx.commit()
 
     async def restore(self, entry: TrashedMount, mount: Mount) -> None:
-        """Replace an entry in the trash by `mount`. Raises BadRequest if its path is in use or the entry is gone."""
+        """Restore an entry of the trash as `mount`. Raises BadRequest if its path is in use or the entry is gone."""
         with self._view.transaction() as tx:
             self.trash.take(tx, entry)
             self.put_in_transaction(tx, mount)

@@ -57,7 +57,7 @@ class MountTrash:
         trash_tx.delete(entry.mount.accessor)
 
     async def erase(self, entry: TrashedMount) -> None:
-        """Erase an entry and its data. It is marked first, so that a half-erased mount can never be restored."""
+        """Erase an entry and its data. The entry is expired first, so that a half-erased mount is never restored."""
         with self._view.transaction() as tx:
             self.take(tx, entry)
             self.put(tx, msgspec.structs.replace(entry, expires_at=0.0))

@@ -24,7 +24,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 FALLBACKS_MAX: Final = 8
-"""All STS endpoints share the 10 s timeout of one call."""
+"""The maximum number of fallback STS endpoints, which all share the 10 s timeout of one call."""
 
 
 def update_root(before: RootConfig | None, request: Request) -> RootConfig:

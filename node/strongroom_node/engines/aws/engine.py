@@ -159,7 +159,7 @@ class AWSSecretsEngine(RootKeyEngine):
         return await list_members(partial(self.call_iam, operation, action, **parameters))
 
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
-        """Call AWS for a rotation; see `call_aws`."""
+        """Call AWS with `keys` instead of the root credentials, during a key rotation; see `call_aws`."""
         root = msgspec.structs.replace(self.get_root_config(), access_key=keys.access_key, secret_key=keys.secret_key)
         return await self.call_aws(root, service, "rotate", action, **parameters)
 

@@ -33,7 +33,10 @@ _TYPES_BY_PARAMETER: Final = {
 """The credential types that accept a parameter. Like Vault, any type accepts `iam_tags` and `mfa_serial_number`."""
 
 POLICY_CHARACTERS_MAX: Final = 128 << 10
-"""AWS allows 2,048 characters without whitespace, and MinIO 20 KiB. Parsing this many takes a few milliseconds."""
+"""Maximum length of `policy_document`; parsing a document of this length takes a few milliseconds.
+
+AWS allows 2,048 characters without whitespace, and MinIO 20 KiB.
+"""
 
 _ARN: Final = re.compile(r"arn:[\w-]+:[\w-]*:[\w-]*:(\d{12}|aws)?:\S+", re.ASCII)
 _USER_PATH: Final = re.compile(r"/([\x21-\x7e]{0,510}/)?")
@@ -85,7 +88,7 @@ def compact_policy(document: str) -> str:
 
 
 def _describe_error_line(document: str) -> str:
-    """Return the line of a syntax error, which only the standard library reports."""
+    """Return a message suffix with the line number of a syntax error, which `json` reports and msgspec does not."""
     try:
         json.loads(document)
     except json.JSONDecodeError as error:
@@ -96,7 +99,7 @@ def _describe_error_line(document: str) -> str:
 
 
 def find_missing_setting(role: Role) -> str:
-    """Return what a role lacks before it can issue credentials, or an empty string."""
+    """Return an error message if a role lacks a setting that it needs to issue credentials, or an empty string."""
     if role.credential_type == ASSUMED_ROLE and not role.role_arns:
         return "role_arns is required for credential_type assumed_role"
     if role.credential_type == FEDERATION_TOKEN and not (role.policy_document or role.policy_arns or role.iam_groups):

@@ -29,7 +29,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     if ttl < DURATION_SECONDS_MIN:
         raise BadRequest(f"AWS requires a session duration of at least {DURATION_SECONDS_MIN} seconds")
     intent = engine.system.intend(request, Secret(SESSION.name, ttl=ttl, renewable=False))
-    seconds = str(max(DURATION_SECONDS_MIN, int(intent.ttl)))
+    duration_seconds = str(max(DURATION_SECONDS_MIN, int(intent.ttl)))
     try:
         if role.credential_type == ASSUMED_ROLE:
             action, parameters = "AssumeRole", await _build_assume_role_parameters(engine, request, name, role)
@@ -38,7 +38,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
             action, parameters = "GetFederationToken", {"Name": user} | await _collect_policies(engine, role)
         else:
             action, parameters = "GetSessionToken", _build_mfa_parameters(request, role)
-        sts_response = await engine.call_sts("make", action, DurationSeconds=seconds, **parameters)
+        sts_response = await engine.call_sts("make", action, DurationSeconds=duration_seconds, **parameters)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     keys, arn = parse_temporary_credentials(sts_response), sts_response.findtext(".//{*}Arn", "")

@@ -25,13 +25,13 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tasks import TaskType
 
 PERIOD_SECONDS_MIN: Final = 60.0
-"""A new key takes several seconds to propagate within AWS."""
+"""Minimum `rotation_period`. A new key takes several seconds to propagate within AWS."""
 
 FIRST_KEY_DELAY_SECONDS: Final = 30.0
 """Delay after which the task creates the first key if the request did not."""
 
 CLOCK_SKEW_SECONDS: Final = 30.0
-"""A key dated further in the future was created while a clock was ahead, and is due for rotation immediately."""
+"""Tolerated clock skew. A key whose `changed_at` is further in the future than this is rotated immediately."""
 
 _CROSS_ACCOUNT_UNSUPPORTED: Final = (
     "cross-account static roles are not supported; use a separate mount for each AWS account."
@@ -39,11 +39,12 @@ _CROSS_ACCOUNT_UNSUPPORTED: Final = (
 
 
 class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An IAM user and its latest key. `previous_key` is the ID of the key that it replaced."""
+    """An IAM user and its latest access key. `previous_key` is the ID of the key before the latest."""
 
     username: str
     rotation_period: float
     keys: int = KEYS_MAX
+    """Maximum number of access keys that the user has at a time."""
     access_key: str = ""
     secret_key: str = ""
     previous_key: str = ""

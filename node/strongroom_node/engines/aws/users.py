@@ -121,13 +121,13 @@ def encode_tags(tags_by_name: dict[str, str]) -> dict[str, str]:
 _Attachment = tuple[str, str, str, str]
 """One kind of attachment: its list action, the XML path of its ID, its delete action, and the ID parameter."""
 
-_ROLE_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
+_USER_ATTACHMENTS: Final[tuple[_Attachment, ...]] = (
     ("ListAccessKeys", "{*}AccessKeyId", "DeleteAccessKey", "AccessKeyId"),
     ("ListGroupsForUser", "{*}GroupName", "RemoveUserFromGroup", "GroupName"),
     ("ListUserPolicies", ".", "DeleteUserPolicy", "PolicyName"),
     ("ListAttachedUserPolicies", "{*}PolicyArn", "DetachUserPolicy", "PolicyArn"),
 )
-"""What a role attaches to a user, which AWS requires to be removed first. Keys come first, to cut off access."""
+"""A user's keys, groups and policies, which must be removed before DeleteUser. Keys come first, to cut off access."""
 
 _SELF_CREATED_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
     ("ListMFADevices", "{*}SerialNumber", "DeactivateMFADevice", "SerialNumber"),
@@ -145,7 +145,7 @@ _SELF_CREATED_CREDENTIALS: Final[tuple[_Attachment, ...]] = (
 
 async def _delete_user(engine: AWSSecretsEngine, user: str, created_at: float) -> None:
     """Delete a user and everything attached to it. Raises Unavailable while a new user may not be visible yet."""
-    for attachment in _ROLE_ATTACHMENTS:
+    for attachment in _USER_ATTACHMENTS:
         await _remove_attachments(engine, user, attachment)
     try:
         is_deleted = await _delete_if_exists(engine, "DeleteUser", UserName=user)
@@ -161,7 +161,7 @@ async def _delete_user(engine: AWSSecretsEngine, user: str, created_at: float) -
 async def _delete_self_created_credentials(engine: AWSSecretsEngine, user: str) -> None:
     """Delete credentials that the user created for itself.
 
-    The permissions for these calls are optional: without one, DeleteUser reports what remains.
+    The IAM permissions for these calls are optional: if one is missing, DeleteUser reports what remains.
     """
     with suppress(AWSErrorResponse, SystemRejected):
         await _delete_if_exists(engine, "DeleteLoginProfile", UserName=user)

@@ -49,7 +49,7 @@ def plan_application(client: AzureClient, role: Role, now: float) -> Application
 
 
 def plan_grants(application: Application, role: Role) -> Application:
-    """Return the application with a role's assignments and groups added to those that it may have."""
+    """Return the application's record with a role's assignment IDs and group IDs added. Makes no call to Azure."""
     assignment_ids = (
         *application.assignment_ids,
         *(build_assignment_id(application, grant) for grant in role.azure_roles),
@@ -186,7 +186,7 @@ async def remove_grants(client: AzureClient, application: Application) -> bool:
 
 
 async def delete_application(client: AzureClient, application: Application) -> DeletionResult:
-    """Delete the grants, the service principal and the application, and purge them with `permanently_delete`."""
+    """Delete the grants, the service principal and the application, and purge if `permanently_delete` is set."""
     try:
         is_complete = await remove_grants(client, application)
     except RequestError:
@@ -211,7 +211,7 @@ def is_ownership_replicating(error: CloudError) -> bool:
 
 
 def _is_application_unknown(error: CloudError) -> bool:
-    """Return whether an error can mean that the new application is not visible. Its form depends on the permission."""
+    """Return whether an error can mean that the new application is not visible. The status varies by permission."""
     return (error.status in {400, 403, 404} and error.code != _QUOTA_EXCEEDED) or azure_passwords.is_conflict(error)
 
 
@@ -283,7 +283,7 @@ async def _delete_objects(client: AzureClient, application: Application) -> Dele
 
 
 async def _delete_assignment(client: AzureClient, assignment_id: str) -> bool:
-    """Delete a role assignment, and return whether it existed. If not, the response is an empty 204."""
+    """Delete a role assignment, and return whether it existed. Azure responds with an empty 204 if it did not."""
     options = {"operation": "delete a role assignment"}
     return bool(
         await _await_ignoring_not_found(client.call_arm("DELETE", assignment_id, AUTHORIZATION_API_VERSION, **options))

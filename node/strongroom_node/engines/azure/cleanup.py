@@ -1,4 +1,4 @@
-"""Delete an application, or role assignments and group memberships that its role no longer has, until Azure confirms.
+"""Delete an application, or the grants that its role no longer has, and retry until Azure confirms the deletion.
 
 Azure may respond with "not found" for minutes after an object was created or soft-deleted. A deletion that Azure has
 not confirmed therefore stays in `APPLICATIONS`, and a task repeats it ten minutes later. The record also preserves

@@ -14,7 +14,7 @@ _UNCONFIGURED_RESPONSE: Final[dict[str, Any]] = {
     **dict.fromkeys(("subscription_id", "tenant_id", "client_id", "environment"), ""),
     "root_password_ttl": 0,
 }
-"""Vault responds with empty fields instead of a 404, and hvac's tests expect exactly these."""
+"""The response of an unconfigured mount. Vault returns empty fields, not a 404; hvac's tests expect exactly these."""
 
 
 async def _read_config(engine: AzureSecretsEngine, _request: Request) -> Response | None:

@@ -21,7 +21,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 INTENT_DUE_SECONDS: Final = 200.0
-"""A creation may wait 80 s for the application to replicate, and again for the service principal."""
+"""Time after which an intent that was not settled is revoked.
+
+A creation may wait 80 s for the application to replicate, and again for the service principal.
+"""
 IN_FLIGHT_SECONDS_MAX: Final = 15.0
 """How long revocation waits for a call that may be in flight. A call times out after 10 seconds."""
 REPLICATION_SECONDS: Final = 120.0
@@ -33,7 +36,7 @@ _REJECTIONS: Final = (*REJECTIONS, CloudError)
 
 
 class AzureLease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A lease's internal data: its own `application`, or else the `object_id` of the one that has its password."""
+    """A lease's internal data. It has its own `application`, or a password of the existing application `object_id`."""
 
     role: str
     tenant_id: str

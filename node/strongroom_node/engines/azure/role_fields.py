@@ -15,10 +15,10 @@ from strongroom_node.sdk.request import Request
 T = TypeVar("T")
 
 GRANTS_MAX: Final = 256
-"""Maximum Azure roles, and maximum groups, of a role. Each takes one call, and all must fit into one request."""
+"""Maximum length of `azure_roles` and of `azure_groups`. Each item takes one Azure call within a client's request."""
 GRANTS_CHARACTERS_MAX: Final = GRANTS_MAX * 1024
 TAG_CHARACTERS_MAX: Final = 256
-"""Graph's limit."""
+"""Maximum length of an application's tag in Microsoft Graph."""
 
 SIGN_IN_AUDIENCES: Final = (
     "AzureADMyOrg", "AzureADMultipleOrgs", "AzureADandPersonalMicrosoftAccount", "PersonalMicrosoftAccount",

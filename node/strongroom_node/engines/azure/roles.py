@@ -1,4 +1,4 @@
-"""Write and delete roles, together with the applications of those with `persist_app`.
+"""Write and delete roles. A role with `persist_app` has its own application, which is created and deleted with it.
 
 Such an application has no lease. Its record and its cleanup task are stored before Azure is changed, so the task
 removes whatever the stored role does not reference: the entire application, or the grants of a failed write.
@@ -88,7 +88,7 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
             if role is not None:
                 ROLES.put(tx, name, role, None)
             if role is not None and application is not None:
-                # The record has the setting of the last write, even if that write failed.
+                # Use the role's `permanently_delete`: the application's record may have that of a failed write.
                 application = replace(
                     application, changed_at=engine.system.now(), permanently_delete=role.permanently_delete
                 )

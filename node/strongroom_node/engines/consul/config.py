@@ -62,7 +62,7 @@ def _is_tls_valid(config: Config) -> bool:
 
 
 async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
-    """Store the configuration. The stored token is retained only for the same address, so it cannot be redirected."""
+    """Store the configuration. The stored token is retained only for the same address, so no other host gets it."""
     config, before = parse_config(request), ACCESS.get(engine.view)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.address.startswith(UNIX_PREFIX):

@@ -35,7 +35,7 @@ _NO_SUCH_TOKEN: Final = re.compile(rb"ACL not found|Cannot find token|token (?:d
 
 
 class TokenRejected(BadRequest):
-    """Consul rejected a token before creating it."""
+    """Consul rejected a token creation request, so the token certainly does not exist."""
 
 
 async def _issue_token(engine: ConsulEngine, request: Request) -> Response | None:
@@ -65,16 +65,16 @@ async def _issue_token(engine: ConsulEngine, request: Request) -> Response | Non
     )
 
 
-def _build_scope(internal: Mapping[str, Any]) -> dict[str, str]:
+def _build_namespace_query(internal: Mapping[str, Any]) -> dict[str, str]:
     return {"ns": internal["ns"], "partition": internal["partition"]}
 
 
 async def _create_token(
     engine: ConsulEngine, config: Config, internal: Mapping[str, Any], body: dict[str, Any]
 ) -> dict[str, Any]:
-    """Create a token and return Consul's object. After a BadRequest other than TokenRejected, it may exist."""
+    """Create a token and return Consul's object. After a BadRequest other than TokenRejected, the token may exist."""
     with engine.system.connection().track_call("make"):
-        response = await engine.send_request(config, "PUT", "acl/token", _build_scope(internal), body)
+        response = await engine.send_request(config, "PUT", "acl/token", _build_namespace_query(internal), body)
         if response.status not in {200, 400, 500}:
             raise build_rejection(response, config)
     if response.status != 200:
@@ -102,7 +102,7 @@ async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | No
     config, internal = engine.get_config(), request.secret_data
     with engine.system.connection().track_call("remove"):
         path = f"acl/token/{internal['accessor']}"
-        response = await engine.send_request(config, "DELETE", path, _build_scope(internal))
+        response = await engine.send_request(config, "DELETE", path, _build_namespace_query(internal))
         if response.status == 200 and response.body.strip() == b"true":
             return None
         if _NO_SUCH_TOKEN.search(response.body):

@@ -34,7 +34,7 @@ _OUTAGE: Final = re.compile(
     r"leader|no known consul servers|no path to datacenter|failed to get conn|connection|timed? ?out|EOF|legacy mode",
     re.IGNORECASE,
 )
-"""Consul responds with 500 both when it is unavailable and when a request is invalid. Only the text differs."""
+"""Error texts that indicate an outage. Consul also responds with 500 to an invalid request; only the text differs."""
 _QUOTED: Final = re.compile(r'"[^"]*"')
 
 
@@ -135,7 +135,7 @@ def describe_failure(response: WebResponse, config: Config) -> str:
 
 
 def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
-    """Return the error for a response that rejects the engine itself, or that is not from Consul."""
+    """Return the error for a response that rejects the engine's own token, or that is not from Consul."""
     if response.status in {401, 403}:
         hint = 'ACLs must be enabled, and the token needs acl = "write"'
         return SystemRejected(

@@ -42,7 +42,7 @@ ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 
 
 class _IdentityList(StringList):
-    """A list of identities. A single string is one identity, because commas separate its datacenters."""
+    """A list of identities. A string is not split at commas, which separate the datacenters of one identity."""
 
     __slots__ = ()
 

@@ -102,7 +102,7 @@ FIELDS: Final[Mapping[str, Field]] = {
 }
 
 MONGODB_FORMAT: Final = 4
-"""An older node lacks the MongoDB plugin, and could not revoke its users."""
+"""The format that a MongoDB connection requires. An older node lacks the plugin, and could not revoke its users."""
 
 PASSWORD_REPLACED_HINT: Final = "rotate-root has replaced the last provided password; provide a different one"
 
@@ -115,7 +115,7 @@ _RESPONSE_FIELDS: Final = (
     "skip_static_role_import_rotation",
 )
 _ROTATION_FIELDS: Final = ("rotation_period", "rotation_schedule", "rotation_window")
-"""Vault shows these at the top level, and earlier releases showed them in `connection_details`."""
+"""Fields that a read returns twice: at the top level like Vault, and in `connection_details` like earlier releases."""
 _DETAIL_FIELDS: Final = tuple(
     name
     for name in FIELDS
@@ -141,7 +141,7 @@ def describe_connection(config: Config) -> dict[str, Any]:
 
 
 def update_connection(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
-    """Apply a request to a connection. Without `may_decode`, the password is taken literally. Raises BadRequest."""
+    """Apply a request to a connection. Only with `may_decode` is the password percent-decoded. Raises BadRequest."""
     stored = keep_engine_settings(before) if before is not None and before.is_external else before or Config()
     config = select_period_or_schedule(
         apply_request_fields(stored, request, **_split_certificate_and_key(request)), request
@@ -178,9 +178,10 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
 def _require_same_server(before: Config, after: Config) -> None:
     """Raise BadRequest if a protected password, which the request does not contain, could reach another server.
 
-    Connections with a `connection_url` are protected only with `hide_root`, because earlier releases allowed this.
-    Changing to such a plugin would therefore lift the protection. Without `hide_root`, a Redis server may change its
-    port, for which Terraform does not send the password again.
+    A connection with `host` (Redis) is always protected. One with `connection_url` is protected only with `hide_root`,
+    because earlier releases allowed its host to change. A change from `host` to `connection_url` is rejected too,
+    because it would lift the protection. Without `hide_root`, a Redis server's port may change, because Terraform does
+    not send the password again for that change.
     """
     hint = "provide the password again, because the stored password is never sent to a different host"
     if before.hide_root and parse_address(before).address.hosts != parse_address(after).address.hosts:
@@ -196,7 +197,7 @@ def _choose_credentials(
     username, password = request.get("username", config.root.given.username), request.get("password")
     is_unescaped = url.is_never_escaped or (url.is_percent_encoded and config.disable_escaping)
     is_encoded = may_decode and url.password == PASSWORD and is_unescaped
-    # Earlier releases stored it literally. Decoding it now would overwrite the working password, or a rotated one.
+    # Earlier releases stored the password undecoded. Decoding it now would overwrite the working or rotated one.
     if password and is_encoded and password != config.root.given.password and not config.was_replaced(password):
         password = unquote(password)  # Vault puts it into the URL as it is, and its driver decodes it
     return (

@@ -34,11 +34,11 @@ from strongroom_storage.view import StorageView
 EXPIRY_GRACE_SECONDS: Final = 5.0
 """Grace period between a lease's expiry and the user's expiry in the database, in case the database clock is ahead."""
 
-EXTRA_STEPS: Final = 2
-"""Steps in addition to the statements: the idle time before them, and the commit."""
+EXTRA_STATEMENT_TIMEOUTS: Final = 2
+"""Extra statement timeouts that revocation waits for: the idle time before the creation statements, and the commit."""
 
 AWAITED_STATEMENTS_MAX: Final = 16
-"""Revocation of a partially created user waits for at most this many statements; beyond that, it runs twice."""
+"""Maximum number of creation statements that an intent's revocation waits for. With more, revocation runs twice."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
@@ -79,7 +79,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     template = database.config.username_template
     username, is_random = generate_username(template, database.plugin, display_name, role_name, engine.system.now())
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
-    internal = {**_build_revocation_data(role_name, role, username), **_locate_new_user(role, database)}
+    internal = {**_build_revocation_data(role_name, role, username), **_build_location_data(role, database)}
     secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
     statement_seconds = database.plugin.statement_seconds
     may_outlast_timeout = server.may_outlast_timeout or statement_count > AWAITED_STATEMENTS_MAX
@@ -87,14 +87,14 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
         request,
         secret,
         system=role.db_name,
-        wait_seconds=statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STEPS),
+        wait_seconds=statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STATEMENT_TIMEOUTS),
         second_revocation_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, statement_seconds * statement_count)
         if may_outlast_timeout
         else 0.0,
     )
     mark = engine.mark_prefix + intent.lease_id
     if not is_random:
-        secret.internal["mark"] = mark  # ownership marker: another user may have the same name
+        secret.internal["mark"] = mark  # ownership mark: another user may have the same name
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
 
@@ -160,7 +160,7 @@ def _parse_creation_statements(role: Role, database: Database) -> tuple[Statemen
     )
 
 
-def _locate_new_user(role: Role, database: Database) -> dict[str, Any]:
+def _build_location_data(role: Role, database: Database) -> dict[str, Any]:
     """Return the lease data that says where a role's user is created."""
     if not isinstance(database.plugin, PluginWithUserDatabases):
         return {"hosts": database.hosts}

@@ -1,4 +1,4 @@
-"""One database of a mount: its session, and the lock that serializes access to it."""
+"""The client of one database connection: its session, and the lock that serializes the use of that session."""
 
 import asyncio
 import time
@@ -77,8 +77,9 @@ class Database:
 
     @asynccontextmanager
     async def open_change(self, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> AsyncIterator[OperationRunner]:
-        """Begin a change. The database aborts it if the session is idle for a few seconds.
+        """Begin a change, and yield a callable that runs operations on its session.
 
+        The database aborts the change if the session is idle for a few seconds.
         Raises Unavailable if no session is free in time, and SystemUnreachable or SystemRejected if the login fails.
         """
         async with self._lock_session(timeout_seconds) as deadline:
@@ -161,7 +162,7 @@ class Database:
     async def try_login(self, account: Account) -> str:
         """Return why an account cannot log in, or "" if its password is accepted.
 
-        The result does not count towards the connection's health, on which other roles depend.
+        A failure does not count against the connection's health record, on which other roles depend.
         """
         async with self._test_login_lock:
             try:

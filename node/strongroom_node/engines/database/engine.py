@@ -15,7 +15,7 @@ from strongroom_node.engines.database.external.client import ExternalDatabase
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.port import UserChange
 from strongroom_node.engines.database.plugins.scram import compute_scram_verifier
-from strongroom_node.engines.database.plugins.tls import is_node_certificate_offered
+from strongroom_node.engines.database.plugins.tls import uses_default_client_certificate
 from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, Config
 from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
@@ -86,7 +86,7 @@ class DatabaseEngine(Engine):
         address = parse_address(config).address
         if any(host.startswith("/") for host, _ in address.hosts):  # the server may trust the node's system user
             self.system.require_host_identity("set a TCP host in connection_url")
-        if "postgresql" in config.plugin_name and is_node_certificate_offered(address.tls, config.tls_files):
+        if "postgresql" in config.plugin_name and uses_default_client_certificate(address.tls, config.tls_files):
             self.system.require_host_identity("set sslmode in connection_url to disable, require or verify-full")
         return Database(config, plugin, address, lambda: self.system.connection(name))
 
@@ -117,14 +117,14 @@ class DatabaseEngine(Engine):
     # --- helpers for request handlers
 
     async def run_to_completion(self, work: Coroutine[Any, Any, T]) -> T:
-        """Await work that continues if the request is canceled, because it records its result only at the end."""
+        """Await `work`, shielded from the request's cancellation, because `work` stores its result only at the end."""
         task = asyncio.ensure_future(work)
         self._uninterruptible.add(task)
         task.add_done_callback(self._uninterruptible.discard)
         return await asyncio.shield(task)
 
     async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
-        """Parse statements in a thread, so that `parse_statements` finds them cached. The largest take 0.1 s."""
+        """Parse statements in a thread, so that `parse_statements` finds them cached. This takes up to 0.1 s."""
         if texts:
             await self.system.run_blocking(parse_statements, texts, registry.load_plugin(plugin_name).dialect)
 

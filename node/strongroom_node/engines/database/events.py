@@ -28,7 +28,7 @@ _PATH_PREFIXES: Final = {
     "static-role-delete": "static-roles/",
     "static-role-update": "static-roles/",
 }
-"""For each operation, what precedes the name in the event's `path`."""
+"""The prefix of an event's `path`, by operation. The name of the connection, role or plugin follows the prefix."""
 
 
 def emit_events(engine: Engine, tx: Transaction, name: str, *operations: str) -> None:
@@ -48,7 +48,7 @@ async def send_events(engine: Engine, name: str, *operations: str) -> None:
 
 @asynccontextmanager
 async def report_failure(engine: Engine, name: str, *operations: str) -> AsyncIterator[None]:
-    """Send events if the block raises a RequestError."""
+    """Send an event for each of `operations` if the block raises a RequestError, and re-raise the error."""
     try:
         yield
     except RequestError:

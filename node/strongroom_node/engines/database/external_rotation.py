@@ -16,8 +16,8 @@ from strongroom_node.sdk.rotation.passwords import PasswordRejected, Passwords, 
 class _PluginRotation:
     """Implements `RotationTarget` for the user of a static role.
 
-    The protocol cannot log in as that user, so a resumed rotation sets the pending credential again. A rejected one is
-    discarded even if the database may have it, because the retry replaces it through the root user.
+    The protocol cannot log in as that user, so a resumed rotation sets the pending credential again. A credential that
+    the plugin rejects is discarded even if the database may have it, because the retry overwrites it as the root user.
     """
 
     def __init__(
@@ -71,7 +71,10 @@ class _PluginRotation:
 
 
 class _RootRotation(_PluginRotation):
-    """Rotates the root password. A lost one cannot be reset, so test logins decide which password is discarded."""
+    """Rotates the root password.
+
+    The engine cannot reset a lost root password, so test logins decide whether the old or the new one is discarded.
+    """
 
     async def set_password(self, username: str, password: str) -> None:
         try:

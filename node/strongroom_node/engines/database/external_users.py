@@ -1,6 +1,7 @@
 """Dynamic credentials of connections that an external plugin serves.
 
-The plugin chooses the username, so no intent can be stored first. A node that stops during `NewUser` leaves the user.
+The plugin chooses the username, so no intent can be stored first. If the node stops during `NewUser`, the user may
+remain in the database without a lease.
 """
 
 from collections.abc import Sequence
@@ -53,7 +54,7 @@ async def issue_credentials(
 async def _generate_credential(
     engine: DatabaseEngine, role: Role, username_config: messages.UsernameConfig, expire_time: float
 ) -> tuple[messages.NewUser, dict[str, Any]]:
-    """Return the plugin's request with the public part of a new credential, and the client's data with the rest."""
+    """Generate a credential. Return the plugin's `NewUser` request, and the response data for the client."""
     message = messages.NewUser(
         username_config,
         expiration=Timestamp(int(expire_time)),
@@ -125,7 +126,7 @@ async def extend_expiry(
 
 
 async def revoke_user(engine: DatabaseEngine, connection: str, username: str, statements: Sequence[str]) -> None:
-    """Delete a user, unless that is already recorded: many plugins fail for a user that does not exist."""
+    """Delete a user, unless its deletion is already recorded: many plugins fail for a user that does not exist."""
     if engine.view.get(build_user_key(connection, username)) is None:
         return
     await _delete_user(engine.get_external_database(connection, include_deleted=True), username, statements)

@@ -13,9 +13,9 @@ from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.errors import BadRequest
 
 NESTING_MAX: Final = 8
-"""Levels of dollar-quoted code. Each level is scanned once more, and real statements have two or three."""
+"""Maximum nesting depth of dollar-quoted code. Each level needs another scan; real statements have two or three."""
 CONTEXT_CHARACTERS: Final = 256
-"""How much of the preceding code decides what a placeholder or a dollar quote means."""
+"""Length of the preceding code that is examined to classify a placeholder or a dollar quote."""
 
 
 class StatementInvalid(BadRequest):
@@ -102,9 +102,9 @@ class Placeholder:
     """The enclosing quote character; `$` in a dollar-quoted literal, which has no escapes; empty outside quotes."""
     has_escapes: bool
     is_password: bool
-    """Whether it begins the string of a PASSWORD or IDENTIFIED BY clause."""
+    """Whether the placeholder starts the string of a PASSWORD or IDENTIFIED BY clause."""
     is_role_password: bool
-    """Whether it is the whole string of such a clause in CREATE ROLE or ALTER ROLE."""
+    """Whether the placeholder is the entire string of such a clause in CREATE ROLE or ALTER ROLE."""
 
 
 @renamed_fields(pieces="fragments")

@@ -13,7 +13,7 @@ from strongroom_node.sdk.rotation.passwords import Account, PasswordRejected, Pa
 
 
 class RotationOutcomeUnknown(BadRequest):
-    """The user may have the old or the new password, so the record that holds both must stay."""
+    """The user may have the old or the new password, so both passwords must remain stored."""
 
 
 StorePasswords = Callable[[Passwords, Passwords], Awaitable[None]]
@@ -64,11 +64,11 @@ class PasswordRotation:
         return self._engine.generate_password(self._credential_config, self._database.config)
 
     async def store(self, before: Passwords, after: Passwords) -> None:
-        """Store the record."""
+        """Replace the stored passwords `before` with `after`."""
         await self._store(before, after)
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change the password through the connection's own user."""
+        """Change a user's password, as the connection's root user."""
         try:
             await self._run_statements(username, password)
         except (StatementRejected, PartlyApplied) as error:

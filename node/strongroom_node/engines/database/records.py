@@ -61,7 +61,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     insecure_tls: bool = False
     ca_cert: str = ""
     written_username: str | None = None
-    """The field `username`, which reads return, if the URL overrides it with a user of its own."""
+    """The `username` field as written, which reads return; None unless a user in `connection_url` overrides it."""
     details: dict[str, Any] | None = None
     """The settings of an external plugin, without the root password; None for a built-in plugin."""
     external_version: str = ""
@@ -99,7 +99,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         )
 
     def was_replaced(self, password: str) -> bool:
-        """Return whether this is the last operator-provided password and a rotation has replaced it."""
+        """Return whether `password` is the last operator-provided password and a rotation has replaced it."""
         return hmac.compare_digest(
             self.replaced_password_hash, hash_with_salt(password, self.replaced_password_hash[:SALT_BYTES])
         )
@@ -190,7 +190,7 @@ def build_user_key(connection: str, username: str) -> str:
 
 
 def delete_user_entries(tx: Transaction, connection: str, usernames: Iterable[str]) -> None:
-    """Delete the entries of revoked users, and a deleted connection's record along with its last user."""
+    """Delete the `USERS` entries of revoked users. If the connection is deleted and has no users left, purge it."""
     for username in usernames:
         tx.delete(build_user_key(connection, username))
     if DELETED_CONFIGS.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):

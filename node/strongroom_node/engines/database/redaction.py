@@ -8,8 +8,9 @@ from strongroom_node.sdk.deprecation import renamed_parameters
 
 REDACTED: Final = "[…]"
 CHARACTERS_MAX: Final = 512
+"""Maximum length of a message after redaction."""
 MESSAGE_CHARACTERS_MAX: Final = 4096
-"""Longer messages are redacted entirely, because the search for quotes takes quadratic time."""
+"""Maximum length before redaction. A longer message is replaced entirely: finding quotes takes quadratic time."""
 _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 

@@ -55,7 +55,7 @@ FIELDS: Final = {
 
 
 def require_credential_type(credential_type: str, config: Config | None) -> None:
-    """Raise BadRequest unless a connection's plugin supports a credential type. A missing one supports passwords."""
+    """Raise BadRequest unless a connection supports a credential type. Without `config`, only `password` passes."""
     if credential_type not in CREDENTIAL_TYPES:
         raise BadRequest(f'invalid credential_type "{credential_type}"')
     if credential_type not in list_credential_types(config or Config()):

@@ -38,7 +38,7 @@ __all__ = [
 
 STATEMENTS_MAX: Final = 1000
 CHARACTERS_MAX: Final = 65_536
-"""Limits per field. Every lease stores its role's revocation statements."""
+"""Maximum length of one statements field. Every lease stores a copy of its role's revocation statements."""
 
 PLACEHOLDERS: Final = ("name", "username", "password", "expiration")
 

@@ -146,12 +146,12 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             await _replace_existing(engine, name, before)  # the database is unchanged
             raise BadRequest(format_multierror("; ".join(error.messages))) from None
     if is_new and role.second_username and database is not None:
-        warnings.append(await _warn_if_memberships_differ(database, role))
+        warnings.append(await _build_membership_warning(database, role))
     warning = "; ".join(filter(None, warnings))
     return build_empty_response(warning) if warning else None
 
 
-async def _warn_if_memberships_differ(database: Database, role: StaticRole) -> str:
+async def _build_membership_warning(database: Database, role: StaticRole) -> str:
     """Return a warning if the two alternating users have different role memberships, as far as these are readable."""
     names = role.username, role.second_username
     try:
@@ -176,7 +176,7 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 async def _replace_existing(engine: DatabaseEngine, name: str, role: StaticRole | None) -> None:
-    """Delete a role or revert its write, if it still exists."""
+    """Replace a stored role with `role`, or delete it if `role` is None. Do nothing if no role is stored."""
     with engine.view.transaction() as tx:
         if STATIC_ROLES.get(tx, name) is not None:
             SCHEDULER.put(engine, tx, name, role)
@@ -217,7 +217,8 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
 async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | None:
     """Run the scheduled rotation and return the time of the next attempt.
 
-    A missed window defers it to the next window. A missing or disallowed connection is retried later.
+    A rotation that missed its window waits for the next one. If the connection is missing or does not allow the role,
+    the rotation is retried after `DISALLOWED_RETRY_SECONDS`.
     """
     try:
         return await SCHEDULER.run_task(partial(_rotate, is_task=True), engine, name)

@@ -49,7 +49,7 @@ async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 def _is_orphaned(engine: DatabaseEngine, connection: str, name: str) -> bool:
-    """Return whether a recorded user has no lease. Its entry blocks the name even if the database user is gone."""
+    """Return whether a user has a `USERS` entry but no lease. The entry reserves the name even if the user is gone."""
     recorded_lease_id = engine.view.get(build_user_key(connection, name))
     return recorded_lease_id is not None and not engine.system.has_lease(recorded_lease_id.decode())
 

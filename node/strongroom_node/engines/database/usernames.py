@@ -10,7 +10,10 @@ from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplat
 FIELDS: Final = ("DisplayName", "RoleName")
 
 _QUOTE_CHARACTERS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
-"""Callers control display names, and a database parses an `EXECUTE` string twice: a name must not close a quote."""
+"""Replaces the characters that could end a quoted string or a statement.
+
+Escaping is not enough: callers control display names, and a database parses an `EXECUTE` string twice.
+"""
 
 
 def sanitize_display_name(display_name: str) -> str:

@@ -13,7 +13,7 @@ from strongroom_node.sdk.parsing.encoding import decode_base64
 
 BINDINGS_CHARACTERS_MAX: Final = 128 << 10
 RESOURCES_MAX: Final = 100
-"""Each resource needs two calls, and all of them must fit into one request."""
+"""Maximum number of resources in `bindings`. Each takes two GCP calls, all within one client request."""
 
 _ROLE: Final = re.compile(r"(?:(?:projects|organizations)/[\w.:-]{1,100}/)?roles/[\w.-]{1,200}", re.ASCII)
 
@@ -66,7 +66,7 @@ def merge_bindings(pairs: Iterable[tuple[str, Iterable[str]]]) -> Bindings:
 
 
 def subtract_bindings(bindings: Bindings, removed: Mapping[str, Iterable[str]]) -> Bindings:
-    """Return the bindings without some roles, and without the resources that have none left."""
+    """Return the bindings without the roles in `removed`, omitting resources that have no roles left."""
     remaining = {name: sorted(set(roles).difference(removed.get(name, ()))) for name, roles in bindings.items()}
     return {name: tuple(roles) for name, roles in remaining.items() if roles}
 

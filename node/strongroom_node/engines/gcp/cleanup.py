@@ -32,7 +32,7 @@ CONFLICT_RETRY_SECONDS: Final = 20.0
 CLOCK_SKEW_SECONDS: Final = 30.0
 """The allowed skew between this node's clock and the creation times that GCP reports."""
 DELETED_MEMBER_SECONDS: Final = 60 * 86400.0
-"""GCP itself removes a deleted account from all policies within 60 days, so cleanup gives up after that."""
+"""Time within which GCP itself removes a deleted account from all policies. Cleanup gives up after that."""
 
 _log = structlog.get_logger("gcp")
 
@@ -55,7 +55,7 @@ class Garbage(NamedTuple):
 
 
 def find_garbage(ledger: Ledger, referencing_records: dict[str, ManagedAccount]) -> Garbage:
-    """Compare a ledger with the records that use its account, by their storage keys."""
+    """Return the ledger entries that no record needs. `referencing_records` is keyed by storage key."""
     bindings = (canonicalize_bindings(record.bindings) for record in referencing_records.values())
     needed_keys = {
         record.token_key.private_key_id for record in referencing_records.values() if record.token_key is not None
@@ -90,7 +90,7 @@ class _CleanupRun:
         self.errors: list[CloudError] = []
 
     async def delete(self, garbage: Garbage) -> None:
-        """Delete the garbage. The account goes last, because its members are renamed when it is deleted."""
+        """Delete the garbage. The account is deleted last, because GCP then renames it in all policies."""
         await self._identify_account()
         for resource, roles in garbage.grants.items():
             await self._try_step(partial(self._remove_roles, resource, roles))
@@ -201,7 +201,7 @@ def _find_referencing_records(source: StorageView | Transaction, ledger: Ledger)
 async def clean_up(engine: GCPSecretsEngine, email: str) -> bool:
     """Delete an account's garbage, and return whether none is left. The caller holds the account's lock.
 
-    Raises CloudError after the other steps if GCP rejects one.
+    If GCP rejects a step, the other steps still run, and then the first CloudError is raised.
     """
     if (ledger := LEDGERS.get(engine.view, email)) is None:
         return True

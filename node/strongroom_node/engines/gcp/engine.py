@@ -17,12 +17,12 @@ from strongroom_storage.transaction import Transaction
 T = TypeVar("T")
 
 REQUEST_SECONDS_MAX: Final = 120.0
-"""An upper bound on a request, which times out after 90 s, and on the call that it may leave in flight."""
+"""Maximum duration of a client request, which times out after 90 s, plus a GCP call that it leaves in flight."""
 PROPAGATION_SECONDS_MAX: Final = 600.0
 """After this time, every created object is visible in GCP, even if a stalled node sent its call late."""
 
 REJECTIONS: Final = (CloudError, CloudThrottled, SystemRejected, BadRequest)
-"""The errors which show that a call that is not idempotent had no effect."""
+"""The errors that prove that a non-idempotent call had no effect."""
 
 
 class GCPSecretsEngine(GCPMount):
@@ -41,7 +41,10 @@ class GCPSecretsEngine(GCPMount):
 
     @asynccontextmanager
     async def lock(self, name: str) -> AsyncIterator[None]:
-        """Serialize the changes of a record, by its storage key, or of an account, by its email. Lock records first."""
+        """Lock a record or a service account. `name` is the record's storage key or the account's email.
+
+        A caller that needs both locks takes the record's lock first.
+        """
         lock = self._locks.setdefault(name, asyncio.Lock())
         with self.system.connection().track_waiting():
             await lock.acquire()
@@ -65,9 +68,10 @@ class GCPSecretsEngine(GCPMount):
         self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
     ) -> T:
         """Retry a call while the account or its token key may still be propagating within GCP."""
-        seconds = min(account.changed_at + REQUEST_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS)
+        timeout_seconds = min(account.changed_at + REQUEST_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS)
         rest = self.gcp.rest
-        return await rest.retry_until_consistent(call, is_pending=is_pending, deadline=rest.compute_deadline(seconds))
+        deadline = rest.compute_deadline(timeout_seconds)
+        return await rest.retry_until_consistent(call, is_pending=is_pending, deadline=deadline)
 
     def get_ledger(self, account: AccountName) -> Ledger:
         """Return an account's ledger, which is empty if none is stored."""

@@ -58,7 +58,7 @@ def read_scopes(request: Request, before: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def read_email(request: Request, before: str) -> str:
-    """Return the email of an existing account, which a request sets only once. Raises BadRequest."""
+    """Return the request's `service_account_email`, or else the stored one, which cannot change. Raises BadRequest."""
     email = str(request.get("service_account_email", "") or before)
     if before and email.lower() != before.lower():
         raise BadRequest("cannot update service_account_email")

@@ -25,7 +25,7 @@ from strongroom_node.sdk.response import Response
 
 CREDENTIALS_API: Final = "https://iamcredentials.googleapis.com/v1"
 TTL_SECONDS_DEFAULT: Final = 3600.0
-"""Also GCP's maximum, unless an organization policy extends it to `TTL_SECONDS_MAX`."""
+"""Default token TTL. It is also GCP's maximum, unless an organization policy raises that to `TTL_SECONDS_MAX`."""
 TTL_SECONDS_MAX: Final = 12 * 3600.0
 
 
@@ -54,7 +54,7 @@ def _describe_account(account: ImpersonatedAccount) -> dict[str, Any]:
 
 
 def compute_lifetime(account: ImpersonatedAccount, config: Config) -> float:
-    """Return a token's lifetime in seconds. The mount's `ttl` also serves keys, so it counts only up to an hour."""
+    """Return a token's lifetime in seconds. The mount's `ttl` also applies to keys, so it is capped at one hour."""
     requested = account.ttl or min(config.ttl or TTL_SECONDS_DEFAULT, TTL_SECONDS_DEFAULT)
     return max(1.0, min(requested, config.max_ttl or TTL_SECONDS_DEFAULT))
 
@@ -63,17 +63,17 @@ async def _issue_token(engine: GCPSecretsEngine, request: Request) -> Response |
     account = IMPERSONATED_ACCOUNTS.find(engine, request)
     if account is None:
         raise BadRequest(f'impersonated-account "{IMPERSONATED_ACCOUNTS.key(request)}" does not exist')
-    seconds = compute_lifetime(account, engine.get_config())
+    lifetime = compute_lifetime(account, engine.get_config())
     url = AccountName(ANY_PROJECT, account.email, CREDENTIALS_API).build_url() + ":generateAccessToken"
-    body = {"scope": account.token_scopes, "lifetime": f"{seconds:.0f}s"}
+    body = {"scope": account.token_scopes, "lifetime": f"{lifetime:.0f}s"}
     with engine.track_request("login"):
         document = await engine.gcp.call(
             "POST", url, operation=f"impersonate {account.email}", json=body, is_idempotent=True
         )
         token = convert_response(document, _GeneratedToken)
     response = build_token_response(token.access_token, token.expire_time.timestamp(), engine.system.now())
-    if account.ttl > seconds:
-        response.warn(f"the account's ttl is capped at {seconds:.0f} s; raise max_ttl in config for longer tokens")
+    if account.ttl > lifetime:
+        response.warn(f"the account's ttl is capped at {lifetime:.0f} s; raise max_ttl in config for longer tokens")
     return response
 
 

@@ -2,7 +2,8 @@
 
 GCP chooses a key's ID, and a key has no label, so the intent holds only the account and the time. A key whose response
 was lost is unusable, because its private part is lost too, but it counts against the account's limit. Cleanup deletes
-it from a roleset's account. On other accounts its origin is unknown, so the key limit error only lists it.
+it from a roleset's account. On a static account it could be an operator's key, so it is only listed in the error that
+reports the key limit.
 """
 
 import hashlib

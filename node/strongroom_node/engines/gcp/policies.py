@@ -16,14 +16,14 @@ from strongroom_node.sdk.cloud.rest import CloudError
 T = TypeVar("T")
 
 POLICY_VERSION: Final = 3
-"""Earlier versions hide conditions, which a write would then remove."""
+"""The IAM policy version to request. Earlier versions hide conditions, which a write would then remove."""
 
 _DATASET_ROLES: Final = {
     "OWNER": "roles/bigquery.dataOwner",
     "WRITER": "roles/bigquery.dataEditor",
     "READER": "roles/bigquery.dataViewer",
 }
-"""BigQuery returns these roles under their legacy names."""
+"""IAM roles by the legacy names under which BigQuery returns them."""
 
 Entry = dict[str, Any]
 
@@ -46,7 +46,7 @@ class IAMPolicy(NamedTuple):
         }
 
     def add_roles(self, member: str, roles: Collection[str]) -> "IAMPolicy":
-        """Return the policy with roles that the member does not have yet."""
+        """Return the policy with the member added to `roles`, which the member must not have yet."""
         missing, bindings = set(roles), []
         for binding in self._bindings:
             if binding["role"] in missing and not binding.get("condition"):
@@ -79,7 +79,7 @@ class DatasetAccess(NamedTuple):
         return {role for entry in self.entries if (role := _read_dataset_role(entry, members))}
 
     def add_roles(self, member: str, roles: Collection[str]) -> "DatasetAccess":
-        """Return the list with roles that the member does not have yet."""
+        """Return the list with the member added to `roles`, which the member must not have yet."""
         added = [{"role": role, "userByEmail": member.partition(":")[2]} for role in sorted(roles)]
         return DatasetAccess(self.entries + added, self.etag)
 
@@ -106,7 +106,7 @@ def is_conflict(error: CloudError) -> bool:
 async def retry_edit(
     gcp: GCPClient, edit: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool], deadline: float
 ) -> T:
-    """Retry a policy edit after `is_pending` errors and server errors. Each attempt rereads the policy, so is safe."""
+    """Retry a policy edit after `is_pending` errors and server errors. Each attempt rereads the policy first."""
     rest = gcp.rest
     return await rest.retry_unknown_outcomes(
         lambda _is_retry: rest.retry_until_consistent(edit, is_pending=is_pending, deadline=deadline)

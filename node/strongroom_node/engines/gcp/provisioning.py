@@ -125,7 +125,7 @@ class AccountChange:
             raise
 
     async def create_token_key(self) -> None:
-        """Create the key that is exchanged for access tokens, if the record issues those."""
+        """Create the key that is exchanged for access tokens, if the record's secret type is `access_token`."""
         if self.account.secret_type != ACCESS_TOKEN:
             return
         key = await self._gcp.rest.retry_until_consistent(
@@ -170,7 +170,7 @@ async def change_account(
     account: ManagedAccount,
     deadline: float | None = None,
 ) -> AsyncIterator[AccountChange]:
-    """Run the steps of a change, then store the record and delete what it no longer needs.
+    """Yield a change on which the caller runs steps. Then store the record, and delete what it no longer needs.
 
     After a rejected step, delete what the earlier ones created. The caller holds the record's lock, and passes
     a `deadline` if the request has already waited for GCP.

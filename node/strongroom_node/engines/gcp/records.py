@@ -33,7 +33,7 @@ class ManagedAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     project: str
     email: str
     bindings: Bindings = {}
-    """With the resource names as the operator wrote them."""
+    """IAM roles by resource name. The names are as the operator wrote them, not canonical."""
     token_scopes: tuple[str, ...] = ()
     token_key: ServiceAccountKey | None = None
     """The key that is exchanged for access tokens."""
@@ -77,7 +77,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     leased_keys: dict[str, str] = {}
     """Lease IDs by key ID."""
     key_attempts: tuple[float, ...] = ()
-    """When keys were requested whose response may have been lost, in Unix seconds. Only for a roleset's account."""
+    """Unix times of the key creation requests whose responses may have been lost. Only for a roleset's account."""
     consistent_at: float = msgspec.field(name="settles_at", default=0.0)
     """Until this time, an object that GCP does not find may still appear."""
 

@@ -1,7 +1,8 @@
 """Parse the resource names in bindings, and find the API of each resource's IAM policy.
 
 A name is a self-link, a full name (`//pubsub.googleapis.com/projects/p/topics/t`) or a relative name
-(`projects/p/topics/t`). The host of a call always comes from the tables, never from the name.
+(`projects/p/topics/t`). The host of a call always comes from our tables of resource types and regional hosts, never
+from the name.
 
 Source: https://cloud.google.com/iam/docs/full-resource-names
 """
@@ -18,7 +19,7 @@ from strongroom_node.sdk.cloud.gcp.client import build_api_url
 from strongroom_node.sdk.errors import BadRequest
 
 NAME_CHARACTERS_MAX: Final = 2048
-"""Enough for a bucket and an object, whose name has up to 1,024 bytes."""
+"""Maximum length of a resource name; enough for a bucket and an object name of up to 1,024 bytes."""
 
 _FULL_NAME: Final = re.compile(r"//(?P<service>[a-z0-9-]+)\.googleapis\.com/(?P<path>.+)")
 _SELF_LINK: Final = re.compile(

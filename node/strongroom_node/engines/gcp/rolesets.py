@@ -1,4 +1,7 @@
-"""Rolesets: service accounts that the engine creates. New bindings get a new account, which revokes the old secrets."""
+"""Rolesets: service accounts that the engine creates.
+
+Changing the bindings replaces the account, which invalidates its keys and tokens.
+"""
 
 import re
 from functools import partial

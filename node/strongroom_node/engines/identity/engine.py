@@ -83,7 +83,7 @@ def validate_metadata(metadata: dict[str, str]) -> dict[str, str] | None:
 
 
 def normalize_policies(names: list[str]) -> tuple[str, ...]:
-    """Return policy names lowercased, deduplicated and sorted. Raise BadRequest for `root`, which identity forbids."""
+    """Return policy names lowercased, deduplicated and sorted. Raise BadRequest if they include `root`."""
     policies = sanitize_policies(names)
     if "root" in policies:
         raise BadRequest("policies cannot contain root")
@@ -117,7 +117,10 @@ async def list_record_names(engine: IdentityEngine, request: Request, index_pref
 
 
 def describe_policies(record: Entity | Group) -> list[str]:
-    """Return the policies as given, unless a merge, an import or an older node has changed them since."""
+    """Return the policy names as the client wrote them, or the normalized ones if these have changed since.
+
+    A merge, an import or an older node changes `policies` without updating `policies_as_given`.
+    """
     display_policies, policies = record.policies_as_given, record.policies or ()
     return list(display_policies if sanitize_policies(display_policies) == policies else policies)
 

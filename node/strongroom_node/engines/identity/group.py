@@ -38,7 +38,7 @@ _REMOVAL_BATCH_SIZE: Final = 5000
 _MEMBERSHIP_BATCH_SIZE: Final = 1000
 """Number of memberships that one transaction changes. Changes up to this size are atomic, so do not lower it."""
 _EXTERNAL_MEMBERS_ERROR: Final = "member entities can't be set manually for external groups"
-_ALIAS_KEYS: Final = (
+_ALIAS_RESPONSE_FIELDS: Final = (
     "canonical_id",
     "creation_time",
     "id",
@@ -58,7 +58,7 @@ def describe_group(engine: IdentityEngine, group: Group) -> dict[str, Any]:
     members, children = groups.list_members(view, group.id), groups.list_children(view, group.id)
     alias = {} if group.alias is None else describe_alias(engine, group.alias)
     return {
-        "alias": {key: alias[key] for key in _ALIAS_KEYS} if alias else {},
+        "alias": {key: alias[key] for key in _ALIAS_RESPONSE_FIELDS} if alias else {},
         "creation_time": format_micros(group.created),
         "id": group.id,
         "last_update_time": format_micros(group.updated),
@@ -139,7 +139,10 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
 
 
 async def _require_entities(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
-    """Reject a long member list with an unknown new member before any batch is stored. Each batch checks again."""
+    """Reject an unknown new member before the first batch is stored, if the member list needs several batches.
+
+    Each batch checks its own members again.
+    """
     member_ids, store = request.get("member_entity_ids", []), engine.store
     if len(member_ids) <= _MEMBERSHIP_BATCH_SIZE:
         return

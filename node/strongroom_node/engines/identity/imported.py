@@ -81,7 +81,7 @@ def _build_aliases(
 
 
 def _reject_id_used_by_ancestor(engine: IdentityEngine, record_id: str, *prefixes: str) -> None:
-    """Reject an ID that an ancestor namespace uses: its entities and groups are members here under the same IDs."""
+    """Reject an ID that an ancestor namespace uses: its entities and groups can be members of groups here, by ID."""
     if any(view.index_of(prefix + record_id) for view in engine.store.ancestors for prefix in prefixes):
         raise BadRequest("the ID is already in use in a parent namespace")
 

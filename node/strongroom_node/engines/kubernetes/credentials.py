@@ -83,12 +83,12 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
                 uids[manifest.path] = await creation.send(
                     partial(_create_object, engine, client, manifest, reservation)
                 )
-            token, seconds = await creation.send(request_token)
+            token, token_ttl = await creation.send(request_token)
         secret.internal["uids"] = uids
     else:
-        token, seconds = await request_token()
-    if seconds < int(intent.ttl):
-        intent.shorten(seconds, "the Kubernetes API limits the lifetime of tokens")
+        token, token_ttl = await request_token()
+    if token_ttl < int(intent.ttl):
+        intent.shorten(token_ttl, "the Kubernetes API limits the lifetime of tokens")
     return await intent.settle(
         {"service_account_namespace": namespace, "service_account_name": name, "service_account_token": token}
     )
@@ -157,7 +157,7 @@ async def _request_token(
 
 
 async def _delete_objects(engine: KubernetesSecretsEngine, reservation: Reservation, uids: Mapping[str, str]) -> None:
-    """Delete a lease's objects, even after a rejection. Raises BadRequest with all rejections.
+    """Delete a lease's objects, and continue if the API rejects a deletion. Raises BadRequest with all rejections.
 
     The binding is deleted first, because the API accepts the token of a deleted account for ten more seconds.
     """

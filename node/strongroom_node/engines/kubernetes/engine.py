@@ -20,7 +20,7 @@ HOST_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTT
 MESSAGE_CHARACTERS_MAX: Final = 1024
 
 THROTTLED_RETRIES_MAX: Final = 10
-"""As in Kubernetes' Go client."""
+"""Maximum retries of a request that the API throttles with a 429, as in Kubernetes' Go client."""
 THROTTLED_SECONDS_MAX: Final = 5.0
 """How long after a call's start its last retry may begin. A creation's four calls must fit into its intent's 60 s."""
 
@@ -43,7 +43,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A role, with the names of the API's fields. `rules` is `generated_role_rules` after parsing."""
+    """A role, whose attributes are named like its request fields. `rules` is `generated_role_rules` after parsing."""
 
     name: str = ""
     allowed_kubernetes_namespaces: tuple[str, ...] = ()

@@ -23,9 +23,9 @@ STANDARD_LABELS: Final = {
 NAME_CHARACTERS_MAX: Final = 253
 NAMESPACE_CHARACTERS_MAX: Final = 63
 RULES_CHARACTERS_MAX: Final = 64 << 10
-"""The built-in `admin` role, the largest in common use, has 6 KiB of rules."""
+"""Maximum size of `generated_role_rules`. The built-in `admin` role, the largest in common use, has 6 KiB of rules."""
 
-_RBAC: Final = "rbac.authorization.k8s.io"
+_RBAC_API_GROUP: Final = "rbac.authorization.k8s.io"
 _DNS_LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 _INVALID_NAME_CHARACTERS: Final = re.compile(r"[^A-Za-z0-9-]")
 
@@ -73,7 +73,7 @@ def is_object_name(name: str) -> bool:
 
 
 def generate_name(role: Role, display_name: str, now: float) -> str:
-    """Generate the name of a lease's objects. Characters that names cannot have become `-`. Raises BadRequest."""
+    """Generate the name of a lease's objects. Invalid characters in the values become `-`. Raises BadRequest."""
     values = {"DisplayName": display_name, "RoleName": role.name}
     values = {field: _INVALID_NAME_CHARACTERS.sub("-", value).lower() for field, value in values.items()}
     try:
@@ -113,8 +113,8 @@ def plan_objects(role: Role, namespace: str, name: str, *, is_cluster_wide: bool
 
     def build_rbac_object(kind: str, **body: Any) -> Manifest:
         scope = "" if kind.startswith("Cluster") else f"/namespaces/{namespace}"
-        header = {"apiVersion": f"{_RBAC}/v1", "kind": kind, "metadata": metadata}
-        return Manifest(f"/apis/{_RBAC}/v1{scope}/{kind.lower()}s", header | body)
+        header = {"apiVersion": f"{_RBAC_API_GROUP}/v1", "kind": kind, "metadata": metadata}
+        return Manifest(f"/apis/{_RBAC_API_GROUP}/v1{scope}/{kind.lower()}s", header | body)
 
     account = Manifest(
         f"/api/v1/namespaces/{namespace}/serviceaccounts",
@@ -122,7 +122,11 @@ def plan_objects(role: Role, namespace: str, name: str, *, is_cluster_wide: bool
     )
     binding = build_rbac_object(
         "ClusterRoleBinding" if is_cluster_wide else "RoleBinding",
-        roleRef={"apiGroup": _RBAC, "kind": role.kubernetes_role_type, "name": role.kubernetes_role_name or name},
+        roleRef={
+            "apiGroup": _RBAC_API_GROUP,
+            "kind": role.kubernetes_role_type,
+            "name": role.kubernetes_role_name or name,
+        },
         subjects=[{"kind": "ServiceAccount", "namespace": namespace, "name": name}],
     )
     if role.kubernetes_role_name:

@@ -22,7 +22,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response
 
 TOKEN_SECONDS_MIN: Final = 600
-"""The API issues no token for less."""
+"""Minimum TTL of a token, which the Kubernetes API enforces."""
 
 NAMESPACES_MAX: Final = 5000
 METADATA_BYTES_MAX: Final = 256 << 10
@@ -106,7 +106,7 @@ def update_role(before: Role | None, request: Request, now: float) -> Role:
 
 
 def _check_name_template(role: Role, now: float) -> str:
-    """Return a warning if the template generates an invalid name, or "". Raises BadRequest if it cannot run."""
+    """Return a warning if the template generates an invalid name, or "". Raises BadRequest for a bad template."""
     try:
         if not role.service_account_name:
             generate_name(role, "token", now)

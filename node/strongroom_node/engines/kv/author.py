@@ -8,7 +8,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import derive_client_id
 
 ACTOR_CHARACTERS_MAX: Final = 256
-"""Longer display names are truncated, so that a secret's record stays below its size limit."""
+"""Length to which display names are truncated, so that a secret's record stays below its size limit."""
 
 
 class Author(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -26,7 +26,7 @@ class Author(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 def identify_author(request: Request, operation: str = "") -> Author:
-    """Identify the caller of a request. `operation` replaces the request's own."""
+    """Identify the caller of a request. If set, `operation` is recorded instead of the request's operation."""
     token, operation = request.auth, operation or str(request.operation)
     if token is None:
         return Author("", operation)

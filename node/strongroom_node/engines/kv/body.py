@@ -9,7 +9,7 @@ from strongroom_node.sdk.parsing.byte_count import count
 from strongroom_node.sdk.request import Request
 
 BODY_BYTES_MAX: Final = (1 << 20) - 64
-"""Vault's maximum entry size (1 MiB), minus the barrier's overhead."""
+"""Maximum size of a secret's JSON: Vault's maximum entry size (1 MiB), minus the barrier's overhead."""
 DEPTH_MAX: Final = 128
 """Maximum nesting depth: far more than real secrets need, and safe for every parser that reads them back."""
 KEYS_MAX: Final = 10_000

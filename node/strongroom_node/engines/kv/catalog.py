@@ -47,6 +47,6 @@ def has_secret(view: StorageView, name: str) -> bool:
 
 
 def read_secret_metadata(view: StorageView, name: str) -> SecretMetadata | None:
-    """Return a KV v2 secret's record. It bypasses the cache, from which a scan would evict the records in use."""
+    """Return a KV v2 secret's record. The read bypasses the cache, so that a scan does not evict records in use."""
     packed = view.get(METADATA + name)
     return None if packed is None else record.decode_secret(packed)

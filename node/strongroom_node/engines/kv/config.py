@@ -49,7 +49,7 @@ async def write_config(engine: KVEngine, request: Request) -> Response | None:
     return None
 
 
-_COMMANDS: Final = {
+_CLI_COMMANDS: Final = {
     Operation.READ: "get",
     Operation.CREATE: "put",
     Operation.UPDATE: "put",
@@ -62,7 +62,7 @@ _COMMANDS: Final = {
 
 async def reject_unversioned_path(_engine: KVEngine, request: Request) -> Response | None:
     """Respond with a 404 and a warning that this mount is versioned."""
-    command = _COMMANDS.get(request.operation, "get")
+    command = _CLI_COMMANDS.get(request.operation, "get")
     warning = (
         "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints to use. "
         f"If using the Vault CLI, use 'vault kv {command}' for this operation."

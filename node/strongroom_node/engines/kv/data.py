@@ -169,7 +169,7 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
         raise NotFound
     prefix = f"{VERSIONS}{secret.id}/"
     numbers = [int(key.removeprefix(prefix)) for key in list_written_keys(engine, request) if key.startswith(prefix)]
-    version = secret.get_version(max(numbers, default=0))  # the others were trimmed
+    version = secret.get_version(max(numbers, default=0))  # lower numbers are versions that the write trimmed
     if version is None:
         raise NotFound
     return Response(data=secret.describe_version(max(numbers), version))

@@ -23,7 +23,7 @@ UNVERSIONED: Final = "unversioned/"
 
 _CONFIG_DEFAULT: Final = Config()
 _ID_CHARACTERS: Final = 20  # 119 bits: two secrets never share a storage prefix.
-_TRAILING_SLASH: Final = "cannot write to a path ending in '/'"
+_TRAILING_SLASH_ERROR: Final = "cannot write to a path ending in '/'"
 
 
 def is_versioned(mount: Mount) -> bool:
@@ -88,12 +88,12 @@ def require_write_path(request: Request) -> str:
     """Return the secret's path. Raises BadRequest if it is empty or ends with a slash."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
-        raise BadRequest(_TRAILING_SLASH)
+        raise BadRequest(_TRAILING_SLASH_ERROR)
     return path
 
 
 def secret_exists(engine: KVEngine, request: Request) -> bool:
-    """Return whether the secret exists, even if not yet upgraded. This makes a write an update, not a create."""
+    """Return whether the secret exists, even if not yet upgraded. If so, a write is an update instead of a create."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         return False

@@ -17,10 +17,10 @@ _PREFIXES: Final = {
     "metadata-patch": ("metadata/", "metadata/"),
     "metadata-delete": ("metadata/", ""),
 }
-"""For each operation on a KV v2 secret, the prefixes of `path` and of `data_path`, which a deletion lacks."""
+"""For each operation on a KV v2 secret, the prefixes of its event's `path` and `data_path`; "" omits `data_path`."""
 
 _EVENT_OVERHEAD_BYTES: Final = 400
-"""The keys and fixed fields that an event adds to a transaction."""
+"""Bytes that an event's keys and fixed fields add to a transaction."""
 
 
 def emit_change(engine: KVEngine, tx: Transaction, event_type: str, path: str, data_path: str = "") -> None:

@@ -1,4 +1,4 @@
-"""Replace a KV v2 secret with a history from another server, with its version numbers and timestamps."""
+"""Replace a KV v2 secret with a version history from another server, preserving version numbers and timestamps."""
 
 import hashlib
 from typing import Annotated, Any, Final

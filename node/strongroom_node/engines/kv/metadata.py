@@ -30,9 +30,11 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
-_CAS_OVERRIDDEN: Final = '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
+_CAS_OVERRIDDEN_WARNING: Final = (
+    '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
+)
 FILTER_BATCH_KEYS: Final = 500
-"""Records that `exclude_deleted` decrypts before it yields to other requests: about 4 ms."""
+"""Records that a listing with `exclude_deleted` decrypts before it yields to other requests: about 4 ms."""
 
 _EXCLUDE_DELETED: Final = Bool("When listing, omit secrets whose current version is deleted.", query=True)
 
@@ -119,9 +121,9 @@ def _is_null(request: Request, name: str) -> bool:
     return name in request.data and request.data[name] is None
 
 
-def _build_write_response(changes: dict[str, Any], required_by_mount: bool) -> Response | None:
-    is_overridden = required_by_mount and changes.get("cas_required") is False
-    return Response(warnings=[_CAS_OVERRIDDEN]) if is_overridden else None
+def _build_write_response(changes: dict[str, Any], mount_requires_cas: bool) -> Response | None:
+    is_overridden = mount_requires_cas and changes.get("cas_required") is False
+    return Response(warnings=[_CAS_OVERRIDDEN_WARNING]) if is_overridden else None
 
 
 async def delete(engine: KVEngine, request: Request) -> Response | None:

@@ -20,7 +20,7 @@ VERSIONS_MAX: Final = 10_000
 AUTHORS_MAX: Final = 500
 """Maximum authors stored per secret. At up to 1,100 bytes each, they fit along with 10,000 versions of 40 bytes."""
 GAPS_MAX: Final = 100
-"""Maximum gaps stored per secret, at 22 bytes each. Undo cannot go back past the ones that were dropped."""
+"""Maximum gaps stored per secret, at 22 bytes each. Undo cannot revert to a time before a dropped gap ended."""
 
 
 # These structs are encoded as arrays, without field names: add new fields last, with a default.
@@ -275,10 +275,10 @@ def _change_versions(
 
 
 def _intern_author(secret: SecretMetadata, author: Author) -> tuple[dict[int, Author], int]:
-    """Return the secret's authors including this one, and its key.
+    """Return the secret's authors with `author` among them, and the key of `author`.
 
-    Adding an author evicts the unreferenced ones, and above AUTHORS_MAX those of the oldest versions. Keys only grow,
-    so a reference to an evicted author never names another one.
+    Adding an author evicts the authors that no version references. Above AUTHORS_MAX, it also evicts the authors of the
+    oldest versions. Keys only grow, so a reference to an evicted author never resolves to another author.
     """
     for key, stored in secret.authors.items():
         if stored == author:

@@ -14,7 +14,10 @@ from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
 
 SYNC_FILTER_BYTES: Final = 4096
-"""With 1,000 synced secrets in a mount, 3 % of the other paths need a lookup. The size is part of the stored format."""
+"""Size of the Bloom filter `Config.sync_filter`, which is part of the stored format.
+
+With 1,000 synced secrets in a mount, 3 % of the other paths are false positives and need a lookup.
+"""
 
 _CONFIG_DEFAULT: Final = Config()
 

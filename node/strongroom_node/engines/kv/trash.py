@@ -19,7 +19,7 @@ from strongroom_storage.transaction import Transaction
 TRASH: Final = "trash/"
 PAGE_ENTRIES: Final = 256
 PURGE_KEYS_MAX: Final = 1000
-"""Keys after which a purge starts another transaction: a few milliseconds."""
+"""Number of deleted keys after which a purge starts another transaction. Deleting them takes a few milliseconds."""
 
 
 class TrashedSecret(msgspec.Struct, frozen=True, array_like=True):

@@ -69,7 +69,7 @@ class SecretUndoer:
     archive: ArchivedFolder
 
     def plan(self, reader: StorageView | Transaction, name: str) -> SecretUndo:
-        """Plan the undo of one name. Reads bypass the cache, from which a scan would evict the records in use."""
+        """Plan the undo of one name. Reads bypass the cache, so that a scan does not evict records in use."""
         packed, archived_packed = reader.get(METADATA + name), self.archive.records.get(METADATA + name)
         live = None if packed is None else record.decode_secret(packed)
         archived = None if archived_packed is None else record.decode_secret(archived_packed)
@@ -104,7 +104,7 @@ class SecretUndoer:
         return size
 
     def apply(self, tx: Transaction, undo: SecretUndo) -> None:
-        """Write a plan that is current in this transaction."""
+        """Perform the writes of a plan, whose records must be unchanged in this transaction; see `is_current`."""
         name, plan, secret, trashed, archived, _ = undo
         if trashed is not None and plan.restore_source is RestoreSource.TRASH:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)

@@ -43,7 +43,7 @@ class UndoProblem(StrEnum):
 class UndoPlan(NamedTuple):
     """The writes for one secret, in order: restore the whole secret, apply `action`, restore its custom metadata.
 
-    `version` is the action's version, which is the snapshot's if `is_from_snapshot`.
+    `version` is the number of the version that `action` uses. With `is_from_snapshot`, that version is in the snapshot.
     """
 
     restore_source: RestoreSource = RestoreSource.NONE
@@ -64,7 +64,7 @@ class PastState(NamedTuple):
     problem: UndoProblem | None = None
 
 
-def has_existed(secret: SecretMetadata, time: int) -> bool:
+def existed_at(secret: SecretMetadata, time: int) -> bool:
     """Return whether a secret had been created by a time, and was not in the trash then."""
     return _is_created_at_or_before(secret, time) and not _is_in_gap(secret, 0, time)
 
@@ -78,7 +78,7 @@ def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
     later_times = [version.created for version in secret.versions[len(secret.versions) - newer_count :]]
     if any(earlier > later for earlier, later in pairwise([*later_times, now])):
         return PastState(problem=UndoProblem.OUT_OF_ORDER)  # the clock stepped back, and may have passed the time again
-    if not has_existed(secret, time):
+    if not existed_at(secret, time):
         return PastState()
     if time < secret.gaps_known_from:
         return PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
@@ -104,15 +104,16 @@ def plan_undo_to_time(
     archived: SecretMetadata | None = None,
     archive_time: int = 0,
 ) -> UndoPlan:
-    """Plan the writes that revert a path to its state at `time`. `trashed` was at the path then, if it is set.
+    """Plan the writes that revert a path to its state at `time`.
 
-    `archived` is the path's record in a snapshot of `archive_time`. It is only a fallback.
+    `trashed`, if set, is the secret that was at the path at `time` and is now in the trash.
+    `archived` is the path's record in a snapshot taken at `archive_time`. The snapshot is only a fallback.
     """
     if live is not None and trashed is not None:
         return UndoPlan(problem=UndoProblem.PATH_REUSED)
     secret, restore_source = (live, RestoreSource.NONE) if trashed is None else (trashed, RestoreSource.TRASH)
     if secret is None:
-        if archived is None or not has_existed(archived, time):
+        if archived is None or not existed_at(archived, time):
             return NO_CHANGE
         secret, restore_source, archived = archived, RestoreSource.SNAPSHOT, None
     past = find_past_state(secret, time, now)
@@ -135,7 +136,7 @@ def plan_undo_to_snapshot(live: SecretMetadata | None, archived: SecretMetadata 
 
 
 def _plan_action(secret: SecretMetadata, source_record: SecretMetadata, past: PastState, now: int) -> UndoPlan:
-    """Plan the action that takes `secret` to a state of `source_record`, its own record or a snapshot's."""
+    """Plan the action that reverts `secret` to `past`, a state of `source_record`: `secret` or a snapshot's record."""
     is_readable = _is_readable(secret, now)
     if (
         past.version
@@ -171,7 +172,7 @@ def _can_snapshot_supply_state(
 
 
 def _is_created_at_or_before(secret: SecretMetadata, time: int) -> bool:
-    """After the clock has stepped back, a version can have an earlier time than its secret."""
+    """Return whether a secret was created by `time`. After the clock steps back, a version can predate its secret."""
     return secret.created <= time or any(version.created <= time for version in secret.versions)
 
 

@@ -21,11 +21,11 @@ from strongroom_storage.transaction import Transaction
 
 BATCH_SECRETS_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 2 << 20
-"""One transaction: a few milliseconds on the event loop, and well below the largest transaction (8 MiB)."""
+"""Limits of one upgrade transaction: a few milliseconds on the event loop, and well below the maximum of 8 MiB."""
 REQUEST_SECONDS_MAX: Final = 0.5
 """Time that one request spends on the upgrade before it tells the caller to retry."""
 
-_UPGRADING: Final = (
+_UPGRADING_ERROR: Final = (
     "Upgrading from non-versioned to versioned data. This backend will be unavailable for a brief period and will "
     "resume service shortly."
 )
@@ -45,14 +45,14 @@ def require_upgraded(handler: Handler) -> Handler:
     return run
 
 
-async def finish_upgrade(engine: KVEngine, seconds_max: float = REQUEST_SECONDS_MAX) -> None:
+async def finish_upgrade(engine: KVEngine, timeout_seconds: float = REQUEST_SECONDS_MAX) -> None:
     """Upgrade until the deadline, or wait for the request that is upgrading. Raises BadRequest if secrets remain."""
     is_other_request_upgrading = engine.upgrade_lock.locked()
     async with engine.upgrade_lock:
-        deadline = time.monotonic() + seconds_max
+        deadline = time.monotonic() + timeout_seconds
         while not engine.is_upgraded and engine.view.walk(UNVERSIONED, limit=1):
             if is_other_request_upgrading or time.monotonic() > deadline:
-                raise BadRequest(_UPGRADING)
+                raise BadRequest(_UPGRADING_ERROR)
             with engine.view.transaction() as tx:
                 upgraded_count = upgrade_batch(engine, tx)
             await tx.commit()

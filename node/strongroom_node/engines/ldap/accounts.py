@@ -15,7 +15,7 @@ from strongroom_node.sdk.ldap.settings import ALIASES
 from strongroom_node.sdk.rotation.passwords import PasswordRejected, Passwords, RotationRejected, rotate
 
 ACCOUNT_NAME_CHARACTERS_MAX: Final = 512
-"""Escaped, a name of four-byte characters still fits in a search filter."""
+"""Maximum length of an account name. Even a name of four-byte characters fits in a search filter after escaping."""
 DN_CHARACTERS_MAX: Final = 4096
 
 _ANY_ENTRY: Final = filters.encode("(objectClass=*)")
@@ -54,15 +54,15 @@ async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
     """Return the DN of the account with this DN, or with this bind name, such as a UPN. Raises BadRequest."""
     settings = engine.get_config().settings
     if "=" in name:
-        return _require_one(await search_entries(engine, name), f'"{name}"')
+        return _require_one_dn(await search_entries(engine, name), f'"{name}"')
     if settings.upndomain and not set(name).intersection("@\\"):
         name = f"{name}@{settings.upndomain}"
     try:
-        dns = await engine.call("search", lambda connection: find_domain_accounts(connection, name))
+        account_dns = await engine.call("search", lambda connection: find_domain_accounts(connection, name))
     except DirectoryErrorResult as error:
         raise ChangeRejected(f'search for "{name}"', error) from None
-    if dns is not None:
-        return _require_one(dns, f'that binds as "{name}"')
+    if account_dns is not None:
+        return _require_one_dn(account_dns, f'that binds as "{name}"')
     if "\\" in name:
         return await _find_by_attribute(engine, "sAMAccountName", name.partition("\\")[2])
     return await _find_by_attribute(engine, "userPrincipalName", name)
@@ -85,13 +85,14 @@ async def _find_by_attribute(engine: LDAPSecretsEngine, attribute: str, value: s
     base = engine.get_config().settings.userdn
     if not base:
         raise BadRequest(f'userdn must be configured to search for "{value}"')
-    return _require_one(await search_entries(engine, base, attribute, value), f'with {attribute} "{value}" in "{base}"')
+    entry_dns = await search_entries(engine, base, attribute, value)
+    return _require_one_dn(entry_dns, f'with {attribute} "{value}" in "{base}"')
 
 
-def _require_one(dns: list[str], description: str) -> str:
-    if len(dns) != 1:
-        raise BadRequest(f"the directory has {'more than one' if dns else 'no'} entry {description}")
-    return dns[0]
+def _require_one_dn(entry_dns: list[str], description: str) -> str:
+    if len(entry_dns) != 1:
+        raise BadRequest(f"the directory has {'more than one' if entry_dns else 'no'} entry {description}")
+    return entry_dns[0]
 
 
 @dataclass(slots=True)
@@ -126,7 +127,7 @@ class AccountRotation:
         return self.engine.generate_password()
 
     async def store(self, before: Passwords, after: Passwords) -> None:
-        """Store the record."""
+        """Store the passwords after one step of the rotation."""
         await self.store_step(before, after)
 
     async def set_password(self, _username: str, password: str) -> None:
@@ -141,7 +142,7 @@ class AccountRotation:
                 raise  # the earlier attempt may have set the password, so it stays pending
             # A password history rejects the password that the earlier attempt has set.
             if not (self.is_resumed and await self._is_accepted(password)):
-                if self.is_resumed and self.is_root:  # it may be set but not replicated yet
+                if self.is_resumed and self.is_root:  # the password may be set but not replicated yet
                     await self.engine.store_fallback_password(password)
                 self.rejection_reason = error.messages[0]
                 raise PasswordRejected from None
@@ -150,7 +151,7 @@ class AccountRotation:
     async def log_in(self, username: str, password: str) -> None:
         """Verify the bind account's new password."""
         if not self.was_set:
-            raise PasswordRejected  # set it again
+            raise PasswordRejected  # makes the rotation set the password again
         if self.is_root and not await self._is_accepted(password):
             self.rejection_reason = (
                 f"the password of {username} was changed, but a bind with the new password failed; "

@@ -41,9 +41,9 @@ def _is_borrower(request: Request, check_out: CheckOut) -> bool:
 
 
 async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | None:
-    """Check out the first available account. The check-out and its lease are one write, and need no directory."""
+    """Check out the first available account. One transaction stores the check-out and its lease, with no LDAP call."""
     name = SETS.key(request)
-    with engine.view.transaction() as tx:  # unlike the view, it sees the check-outs that are in flight
+    with engine.view.transaction() as tx:  # unlike the view, a transaction sees the check-outs that are in flight
         library_set, accounts = _read_set(tx, name)
     account = next((account for account in accounts.values() if account.is_available), None)
     if account is None:
@@ -107,7 +107,7 @@ def _describe_status(account: LibraryAccount) -> dict[str, Any]:
 
 
 async def _revoke_lease(engine: LDAPSecretsEngine, request: Request) -> Response | None:
-    """Check the account in, unless that has happened already: it may have another borrower by now."""
+    """Check the account in, unless this check-out has already ended: the account may have another borrower by now."""
     internal = request.secret_data
     await rotate_account(engine, hash_name(internal["service_account_name"]), check_out_id=internal["check_out"])
     return None

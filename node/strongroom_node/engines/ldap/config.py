@@ -31,8 +31,8 @@ from strongroom_node.sdk.rotation.passwords import Account, Passwords
 USER_ATTRIBUTES: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
 """The schemas, with their default `userattr`."""
 
-LENGTH_RANGE: Final = range(8, 257)
-"""RACF's passwords have 8 characters, and Active Directory's at most 256."""
+PASSWORD_LENGTHS: Final = range(8, 257)
+"""Valid lengths of generated passwords. RACF's passwords have 8 characters, and Active Directory's at most 256."""
 
 _NEW_SERVER_MESSAGE: Final = (
     "url contains a new server: provide bindpass again, because the stored password is never sent to a different server"
@@ -122,8 +122,8 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
         raise BadRequest(f"schema must be one of {', '.join(USER_ATTRIBUTES)}")
     if config.credential_type != "password" and (config.schema, config.credential_type) != ("racf", "phrase"):
         raise BadRequest("credential_type must be password, or phrase for the schema racf")
-    if config.length and config.length not in LENGTH_RANGE:
-        raise BadRequest(f"length must be between {LENGTH_RANGE[0]} and {LENGTH_RANGE[-1]}")
+    if config.length and config.length not in PASSWORD_LENGTHS:
+        raise BadRequest(f"length must be between {PASSWORD_LENGTHS[0]} and {PASSWORD_LENGTHS[-1]}")
     if config.password_policy and request.get("length"):
         raise BadRequest("cannot set both 'password_policy' and 'length'")
     RotationTimes(config.rotation_period, config.rotation_schedule, config.rotation_window).validate(now)
@@ -147,8 +147,9 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
 
 
 async def _protect_rotated_password(before: Config, config: Config) -> tuple[Config, str]:
-    """Return the configuration to store and a warning, for a write that may repeat an old `bindpass` as Terraform does.
+    """Prevent an outdated `bindpass`, which Terraform resends, from replacing a rotated password.
 
+    Returns the configuration to store, and a warning or "".
     Raises BadRequest if the rotated password would be lost, and SystemUnreachable.
     """
     was_rotated = before.passwords.changed_at or before.passwords.next
@@ -174,7 +175,7 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
 
 
 async def _check_password_for_new_server(before: Config, config: Config) -> None:
-    """Raise BadRequest unless the written password can replace the rotated one, which no new server receives."""
+    """Raise BadRequest unless the written password can replace the rotated one, which is never sent to new servers."""
     written_password = config.passwords.given.password
     if not await is_bind_accepted(config, config.bind_name, written_password):
         raise BadRequest(  # a hostile server would reject it to obtain the rotated one

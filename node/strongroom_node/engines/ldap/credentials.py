@@ -42,11 +42,11 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     )
     values = build_values(username, password, name, display_name, (now, intent.expire_time))
     plan = await engine.system.run_blocking(plan_account, role, values)
-    entries = [record.dn for record in plan.creation.records if isinstance(record, AddRecord)]
-    for dn in entries:
-        if await search_entries(engine, dn):  # revoking an interrupted creation would delete it
+    added_dns = [record.dn for record in plan.creation.records if isinstance(record, AddRecord)]
+    for dn in added_dns:
+        if await search_entries(engine, dn):  # revoking an interrupted creation would delete the entry
             raise BadRequest(f'entry "{dn}" already exists; add (random 10) or (uuid) to username_template')
-    reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, entries))))
+    reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, added_dns))))
     tracked_dns = list_tracked_dns([*plan.deletion.records, *plan.rollback.records])
     ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])
     # An interrupted creation may be partial or complete. The lease holds rendered LDIF, so it outlives its role.
@@ -63,8 +63,8 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
             await creation.send(partial(_apply_creation_record, engine, record, reservation, password))
         new_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) in reservation.names])
     secret.internal.update(ldif=[plan.deletion.text], ids=ids | new_ids)
-    dns = [record.dn for record in plan.creation.records]
-    return await intent.settle({"username": username, "password": password, "distinguished_names": dns})
+    record_dns = [record.dn for record in plan.creation.records]
+    return await intent.settle({"username": username, "password": password, "distinguished_names": record_dns})
 
 
 async def _apply_creation_record(

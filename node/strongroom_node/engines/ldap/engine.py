@@ -20,11 +20,11 @@ T = TypeVar("T")
 
 CONNECT_SECONDS_MAX: Final = 5.0
 RESPONSE_SECONDS_MAX: Final = 10.0
-"""Limits of the configured timeouts. A client is waiting, and a change must finish before a failover completes."""
+"""Caps on the configured timeouts. A client is waiting, and a change must finish before a failover completes."""
 
 PASSWORD_CHARACTERS: Final = 64
 PASSWORD_ATTEMPTS_MAX: Final = 20
-"""Maximum number of attempts to generate a password from a policy that is valid in LDIF."""
+"""Maximum number of attempts to generate, from a password policy, a password that is valid in LDIF."""
 
 
 class ChangeRejected(BadRequest):
@@ -67,7 +67,7 @@ class LDAPSecretsEngine(Engine):
         )
 
     async def call(self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
-        """Run `work` as the bind account. `operation` labels the metrics. Unless `is_change`, it may run twice.
+        """Run `work` as the bind account. `operation` labels the metrics. Unless `is_change`, `work` may run twice.
 
         Raises SystemUnreachable, SystemRejected if the bind fails, and DirectoryErrorResult.
         """
@@ -118,14 +118,17 @@ class LDAPSecretsEngine(Engine):
             await self._prefer_fallback_password(config)
 
     async def _prefer_fallback_password(self, config: Config) -> None:
-        """Store the new order, so that later binds do not start with a failed login."""
+        """Swap the stored password with the fallback, so that later binds do not start with a failed login."""
         with self.view.transaction() as tx:
             if CONFIG.get(tx) == config:
                 CONFIG.put(tx, "", config, config.with_swapped_passwords(self.system.now()))
         await tx.commit()
 
     def _get_config_for_servers(self, connection_config: Config) -> Config:
-        """Return the latest configuration, unless its password could reach a server that it no longer lists."""
+        """Return the latest configuration, or `connection_config` if one of its servers has since been removed.
+
+        The latest password must not be sent to a server that is no longer configured.
+        """
         latest = self.get_config()
         return latest if connection_config.servers <= latest.servers else connection_config
 

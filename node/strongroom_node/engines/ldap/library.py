@@ -40,7 +40,7 @@ SCHEDULER: Final = RotationScheduler("rotate-account", ACCOUNTS, noun="account")
 
 
 async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: str = "", is_task: bool = False) -> None:
-    """Rotate an account's password if it needs one, or to end the check-out with this ID if that is still open."""
+    """Rotate an account's password if it needs rotation or, with `check_out_id`, if that check-out is still open."""
     async with SCHEDULER.get_lock(engine, key):
         account = ACCOUNTS.get(engine.view, key)
         if account is None:

@@ -78,7 +78,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the configuration that binds with the fallback first.
 
         The rejected password stays as the fallback: the server that rejected it may not have replicated it yet.
-        The fallback may be a rotated password, which only a `changed_at` protects from later writes.
+        `changed_at` is set because the fallback may be a rotated password, which a later write could otherwise replace.
         """
         account = msgspec.structs.replace(self.passwords.given, password=self.fallback_password)
         passwords = msgspec.structs.replace(self.passwords, given=account, changed_at=self.passwords.changed_at or now)
@@ -125,7 +125,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class LibrarySet(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Accounts that callers check out one at a time. A TTL of 0 selects the mount's."""
+    """Accounts that callers check out one at a time. A TTL of 0 selects the mount's TTL."""
 
     service_account_names: tuple[str, ...] = ()
     ttl: float = DAY_SECONDS
@@ -161,7 +161,7 @@ class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     @property
     def rotation_times(self) -> RotationTimes:
-        """Return a period only until the first password is set. Afterwards, only a check-in starts a rotation."""
+        """Return a rotation period until the first password is set. Afterwards, only a check-in starts a rotation."""
         return RotationTimes(0.0 if self.passwords.changed_at else RESUME_DELAY_SECONDS)
 
     def with_rotation_step(self, passwords: Passwords) -> Self:

@@ -22,7 +22,10 @@ from strongroom_node.sdk.ldap.results import ResultCode
 from strongroom_node.sdk.reservations import Reservation
 
 TRACKED_ENTRIES_MAX: Final = 256
-"""Entries whose IDs a lease stores, at one search each: those of two templates' 100 records, and some members."""
+"""Maximum number of entries whose IDs a lease stores. Each ID costs one search.
+
+The limit covers 100 records each in `deletion_ldif` and `rollback_ldif`, and some group members.
+"""
 
 _VERBS: Final = {AddRecord: "add", ModifyRecord: "modify", DeleteRecord: "delete"}
 _ALREADY_IN_EFFECT: Final = frozenset(
@@ -58,19 +61,19 @@ async def apply_record(engine: LDAPSecretsEngine, operation: str, record: Change
 
 def list_tracked_dns(records: Sequence[ChangeRecord]) -> list[str]:
     """Return the DNs of the entries that these records change or delete, then those of the members that they remove."""
-    dns = [record.dn for record in records if not isinstance(record, AddRecord)]
-    dns += [value for record in records for value in _list_deleted_values(record) if _DN_START.match(value)]
-    return list({normalize_dn(dn): dn for dn in dns}.values())[:TRACKED_ENTRIES_MAX]
+    tracked_dns = [record.dn for record in records if not isinstance(record, AddRecord)]
+    tracked_dns += [value for record in records for value in _list_deleted_values(record) if _DN_START.match(value)]
+    return list({normalize_dn(dn): dn for dn in tracked_dns}.values())[:TRACKED_ENTRIES_MAX]
 
 
-async def read_entry_ids(engine: LDAPSecretsEngine, dns: Sequence[str]) -> dict[str, EntryID]:
-    """Return the IDs of those entries that exist and show one. Raises ChangeRejected."""
+async def read_entry_ids(engine: LDAPSecretsEngine, entry_dns: Sequence[str]) -> dict[str, EntryID]:
+    """Return the IDs of those entries that exist and have a readable ID. Raises ChangeRejected."""
 
     async def read(connection: Connection) -> dict[str, EntryID]:
-        return {normalize_dn(dn): entry_id for dn in dns if (entry_id := await read_entry_id(connection, dn))}
+        return {normalize_dn(dn): entry_id for dn in entry_dns if (entry_id := await read_entry_id(connection, dn))}
 
     try:
-        return await engine.call("search", read) if dns else {}
+        return await engine.call("search", read) if entry_dns else {}
     except DirectoryErrorResult as error:
         raise ChangeRejected("read the ID of an entry", error) from None
 
@@ -82,7 +85,7 @@ async def undo_creation(
     ids: EntryIDs,
     password: str = "",
 ) -> None:
-    """Apply every record of a deletion or rollback, even after a rejection. Raises BadRequest with all rejections."""
+    """Apply every record of a deletion or rollback, continuing after rejections. Raises BadRequest with all of them."""
     foreign_dns = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
     errors: list[str] = []
     for record in records:
@@ -99,16 +102,16 @@ async def _apply_at_current_dns(engine: LDAPSecretsEngine, record: ChangeRecord,
     if isinstance(record, AddRecord):
         await _apply_idempotently(engine, record, password)
         return
-    dns = [record.dn, *_list_deleted_values(record)]
-    new_dns = await _find_moves(engine, dns, ids)
+    entry_dns = [record.dn, *_list_deleted_values(record)]
+    new_dns = await _find_moves(engine, entry_dns, ids)
     is_applied = await _apply_idempotently(engine, _follow_moves(record, new_dns), password)
-    if not is_applied and not (await _find_moves(engine, dns, ids)).items() <= new_dns.items():
+    if not is_applied and not (await _find_moves(engine, entry_dns, ids)).items() <= new_dns.items():
         raise BadRequest(f'"{record.dn}" or one of its members was moved during the revocation')
 
 
-async def _find_moves(engine: LDAPSecretsEngine, dns: Iterable[str], ids: EntryIDs) -> dict[str, str]:
+async def _find_moves(engine: LDAPSecretsEngine, entry_dns: Iterable[str], ids: EntryIDs) -> dict[str, str]:
     """Return the new DNs of those entries that were moved or renamed, by their old DNs. Raises ChangeRejected."""
-    tracked_ids = {dn: ids[normalize_dn(dn)] for dn in dns if normalize_dn(dn) in ids}
+    tracked_ids = {dn: ids[normalize_dn(dn)] for dn in entry_dns if normalize_dn(dn) in ids}
 
     async def find(connection: Connection) -> dict[str, str]:
         return {dn: new_dn for dn in tracked_ids if (new_dn := await find_moved_entry(connection, dn, tracked_ids[dn]))}
@@ -167,14 +170,14 @@ async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, p
         if len(parts) > 1:  # one value that is already gone fails the whole request, and the others would stay
             for part in parts:
                 await _apply_idempotently(engine, ModifyRecord(record.dn, (part,)), password)
-        elif is_unwilling_to_perform and not (parts and await _is_value_deleted(engine, record.dn, parts[0])):
+        elif is_unwilling_to_perform and not (parts and await _deletes_absent_value(engine, record.dn, parts[0])):
             raise
         return False
     return True
 
 
-async def _is_value_deleted(engine: LDAPSecretsEngine, dn: str, modification: Modification) -> bool:
-    """Return whether a modification deletes a value that a search shows the entry not to have."""
+async def _deletes_absent_value(engine: LDAPSecretsEngine, dn: str, modification: Modification) -> bool:
+    """Return whether a modification deletes a value that, according to a search, the entry no longer has."""
     if modification.operation is not ModifyOperation.DELETE or not modification.values:
         return False
     value = filters.escape(modification.values[0].decode(errors="replace"))

@@ -47,7 +47,7 @@ def _update_role(before: Role | None, request: Request) -> Role:
 
 
 async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
-    """Store a role whose templates render with example values."""
+    """Store a role, after checking that its templates render with example values."""
     name, now = ROLES.key(request), engine.system.now()
     role = _update_role(ROLES.find(engine, request), request)
     username = generate_username(role, name, "token", now)

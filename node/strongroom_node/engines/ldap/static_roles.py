@@ -61,7 +61,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
 
 
 async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, skips_rotation: bool) -> None:
-    """Store a new role and set its first password. If the directory rejects that, the role is deleted again."""
+    """Store a new role and set its first password. If the directory rejects the password, delete the role."""
     if not skips_rotation:
         engine.system.require_no_hold()
     engine.system.connection().require()

@@ -32,7 +32,7 @@ _STEPS_MAX: Final = 50_000
 
 _NOT_LITERAL: Final = re.compile(r"[^\w@.-]")
 _SPECIAL_IN_USERNAMES: Final = re.compile(r'[,+"\\<>;=*()]|^[ #:]| $')
-_VERB: Final = re.compile("%[%q]")
+_PRINTF_VERB: Final = re.compile("%[%q]")
 
 
 class RenderedLDIF(NamedTuple):
@@ -72,11 +72,11 @@ def generate_username(role: Role, role_name: str, display_name: str, now: float)
 def build_values(
     username: str, password: str, role_name: str, display_name: str, times: tuple[float, float]
 ) -> dict[str, Any]:
-    """Return the fields of LDIF templates. `times` are the lease's issue and expiry times in Unix seconds."""
+    """Return the values that LDIF templates can use. `times` are the lease's issue and expiry times in Unix seconds."""
     values: dict[str, Any] = {"Username": username, "Password": password, "RoleName": role_name}
-    for name, seconds in zip(("IssueTime", "ExpirationTime"), map(int, times), strict=True):
-        values[name] = datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        values[f"{name}Seconds"] = seconds
+    for name, unix_time in zip(("IssueTime", "ExpirationTime"), map(int, times), strict=True):
+        values[name] = datetime.fromtimestamp(unix_time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        values[f"{name}Seconds"] = unix_time
     return values | {"DisplayName": sanitize_display_name(display_name)}
 
 
@@ -116,7 +116,7 @@ def _parse_template(template: str) -> Tree:
 
 def _printf(layout: str, *arguments: Any) -> Any:
     """Format like Go, except that `%q` escapes nothing: Active Directory takes a quoted password literally."""
-    return BUILTINS["printf"](_VERB.sub(lambda verb: '"%v"' if verb[0] == "%q" else verb[0], layout), *arguments)
+    return BUILTINS["printf"](_PRINTF_VERB.sub(lambda verb: '"%v"' if verb[0] == "%q" else verb[0], layout), *arguments)
 
 
 def _encode_utf16le(text: str) -> str:

@@ -27,16 +27,19 @@ from strongroom_node.sdk.api import (
 )
 
 REQUIRED_STORAGE_FORMAT: Final = 4
-"""An older node lacks this engine, and could not revoke its leases."""
+"""The format that all nodes must support. An older node lacks this engine, and could not revoke its leases."""
 
 NAME_BYTES_MAX: Final = 256
 """Nomad's limit for the name of a token."""
 NAME_BYTES_MIN: Final = 32
-"""A shorter name has no room for its unique suffix. Every version of Nomad accepts at least 64 bytes."""
+"""Lower bound for `max_token_name_length`: a shorter name has no room for its unique suffix.
+
+Every version of Nomad accepts at least 64 bytes.
+"""
 
 
 class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The TTLs of all leases of the mount; 0 selects the mount's."""
+    """The TTLs of all leases of the mount; 0 selects the mount's TTL."""
 
     ttl: float = 0.0
     max_ttl: float = 0.0

@@ -29,7 +29,7 @@ SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before revocation runs a second time, because Nomad cannot time out a request that a node sends late."""
 
 SUFFIX_BYTES: Final = 10
-"""Random bytes at the end of a token's name, where Vault has the time."""
+"""Number of random bytes in the suffix of a token's name. Vault appends a timestamp instead."""
 
 
 def build_token_name(role_name: str, display_name: str, suffix: str, bytes_max: int) -> str:

@@ -29,8 +29,8 @@ T = TypeVar("T")
 REASON_CHARACTERS_MAX: Final = 256
 TLS_INVALID: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
 
-_UNKNOWN_TOKEN: Final = re.compile(rb"ACL token (?:not found|expired)|Permission denied")
-"""Nomad reports these with 500 instead of 403 when one server has forwarded the request to another."""
+_AUTHORIZATION_ERRORS: Final = re.compile(rb"ACL token (?:not found|expired)|Permission denied")
+"""Authorization errors, which Nomad returns with 500 instead of 403 when one server forwards a request to another."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -103,7 +103,7 @@ class NomadEngine(Engine):
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
-        if response.status == 429 or (response.status >= 500 and not _UNKNOWN_TOKEN.search(response.body)):
+        if response.status == 429 or (response.status >= 500 and not _AUTHORIZATION_ERRORS.search(response.body)):
             raise SystemUnreachable(describe_failure(response, config))
         return response
 
@@ -121,7 +121,7 @@ class NomadEngine(Engine):
 
 
 def decode_response(response: WebResponse, response_type: type[T]) -> T:
-    """Decode the body of a successful response. Raises SystemUnreachable, because the outcome is then unknown."""
+    """Decode the body of a successful response. Raises SystemUnreachable if invalid: the outcome is unknown."""
     try:
         return msgspec.json.decode(response.body, type=response_type)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -136,7 +136,7 @@ def describe_failure(response: WebResponse, config: Config) -> str:
 
 
 def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
-    """Return the error for a response that rejects the engine itself, or that is not from Nomad."""
+    """Return the error for a response that rejects the engine's token or request, or that is not from Nomad."""
     if response.status in {400, 401, 403, 500}:
         hint = "ACLs must be enabled, and config/access needs a management token"
         return SystemRejected(f"Nomad rejected the request ({hint}): {describe_failure(response, config)}")

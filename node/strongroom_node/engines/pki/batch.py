@@ -23,7 +23,7 @@ Only a job with an external key yields a `SignatureRequest`. `PKIEngine.run_step
 """
 
 BATCH_JOBS_MAX: Final = 32
-"""Requests per batch before the event loop runs other work: 7 ms with P-256."""
+"""Maximum jobs per batch, after which the event loop runs other work. A full batch takes 7 ms with P-256."""
 
 
 class BatchScheduler:

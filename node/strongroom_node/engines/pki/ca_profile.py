@@ -35,7 +35,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList
 from strongroom_node.sdk.request import Request
 
 _LIMITS: Final[dict[str, Any]] = {"max_items": 128, "max_length": 16 << 10}
-"""With these limits, the seven subject fields together stay below `subjects.ATTRIBUTES_MAX`."""
+"""Size limits of the list fields. With them, the seven subject fields together stay below `subjects.ATTRIBUTES_MAX`."""
 _SUBJECT_FIELDS: Final[dict[str, Field]] = {
     "organization": StringList("Organization (O) of the subject.", **_LIMITS),
     "ou": StringList("Organizational unit (OU) of the subject.", **_LIMITS),
@@ -97,7 +97,7 @@ def list_ca_warnings(request: Request, role: Role, approved: ApprovedRequest) ->
 
 
 def choose_path_length(request: Request, issuer_path_length: int | None = None, csr: CSR | None = None) -> int | None:
-    """Return the path length constraint, or None for none. It is at most that of `csr`. Raises BadRequest."""
+    """Return the path length constraint, which never exceeds the CSR's, or None for no limit. Raises BadRequest."""
     requested = request.get("max_path_length")
     if issuer_path_length is not None and requested is not None and not 0 <= requested < issuer_path_length:
         raise BadRequest(
@@ -172,7 +172,7 @@ def add_subject_key_id(extensions: Extensions, text: str) -> None:
 def reuse_subject_encoding(
     template: CertificateTemplate, key: bytes, issuers: Iterable[ParsedCertificate], csr: CSR | None = None
 ) -> CertificateTemplate:
-    """Reuse the encoding of the CA's existing subject if that has the same attributes.
+    """Reuse the encoding of the CA's existing subject if it has the same attributes as the template's subject.
 
     Verifiers match issuer names byte for byte. A renewed CA whose attributes changed their order or string type would
     no longer be the issuer of its certificates. `key` is the CA's public key, and `issuers` are those of the mount.

@@ -20,7 +20,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
 from strongroom_node.sdk.request import Request
 
 _INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10
-"""A CSR of this size takes at most about two milliseconds to parse. Most have less than half of it."""
+"""Maximum size of a CSR that is parsed on the event loop, which takes up to about 2 ms. Most CSRs are under 2 KiB."""
 _GLOB: Final = "*"
 _UNSUPPORTED_TYPES: Final = {
     OTHER_NAME: "otherName (not UTF-8)",
@@ -31,7 +31,7 @@ _UNSUPPORTED_TYPES: Final = {
 }
 _TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": REQUEST_CHARACTERS_MAX}
 _LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * REQUEST_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
-"""Above what `evaluate_request` allows, to leave room for JSON syntax, duplicates and empty items."""
+"""Limits of list fields. They exceed those of `evaluate_request`, to allow for JSON syntax, duplicates and blanks."""
 
 
 class _NameList(Text):
@@ -71,8 +71,8 @@ def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
 def parse_certificate_request(
     request: Request, role: Role, csr: CSR | None = None, *, is_verbatim: bool = False
 ) -> CertificateRequest:
-    """Collect the names and times of a request; `is_verbatim` if the CSR's subject is copied. Raises BadRequest."""
-    fields = request.fields  # none of these has a default
+    """Collect a request's names and validity. With `is_verbatim`, the CSR's subject is copied. Raises BadRequest."""
+    fields = request.fields  # none of the fields read here has a default
     common_name, serial_number = fields.get("common_name") or "", fields.get("serial_number") or ""
     user_ids = fields.get("user_ids") or ()
     if csr is not None:

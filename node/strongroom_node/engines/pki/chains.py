@@ -7,7 +7,7 @@ from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 
 CHAIN_LENGTH_MAX: Final = 16
-"""No known verifier accepts a longer chain."""
+"""Maximum number of certificates in a chain. No known verifier accepts a longer one."""
 
 SignatureChecks = dict[tuple[str, str], bool]
 """Results of signature checks, by the ids of the child and of the possible parent."""

@@ -11,10 +11,10 @@ from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 LAST_MODIFIED_HEADER: Final = "Last-Modified"
 
 STABLE_AFTER_SECONDS: Final = 10
-"""A file that changed more recently gets no Last-Modified header.
+"""How long a file must be unchanged before it gets a Last-Modified header.
 
-It could change again within the same second, which the timestamp would not show. Clock skew between nodes must be below
-this value.
+A newer file could change again within the same second, which the timestamp would not show. Clock skew between nodes
+must be below this value.
 """
 
 CACHE_ENTRIES_MAX: Final = 2_000

@@ -30,7 +30,7 @@ from strongroom_node.engines.pki.x509.algorithms import ALGORITHMS, RSASignature
 from strongroom_node.engines.pki.x509.crl_builder import (
     IncrementalSigner,
     build_crl,
-    build_frame,
+    build_crl_skeleton,
     encode_crl_envelope,
     encode_tbs_prefix,
 )
@@ -43,14 +43,14 @@ CRLS: Final = "list/"
 REVOKED: Final = "revoked/"
 WEEK_SECONDS: Final = 7 * 24 * 3600
 PART_BYTES_MAX: Final = 64 << 10
-"""A part stops growing at this size, because each append rewrites the whole part."""
+"""Size at which a part stops growing, because each append rewrites the whole part."""
 
 PENDING_ENTRIES_MAX: Final = 2_000
 """Pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
 WEEKS_PER_REBUILD_MAX: Final = 64
-"""Weeks that one rebuild adds entries to. Each may rewrite a part, and a transaction is limited to 8 MiB."""
+"""Maximum expiry weeks per rebuild. Each may rewrite a part, and a transaction is limited to 8 MiB."""
 DELTA_ENTRIES_MAX: Final = 15_000
-"""A larger delta CRL would save nothing, so the complete CRL is rebuilt instead."""
+"""Number of entries at which the complete CRL is rebuilt instead of the delta CRL, which would save nothing."""
 
 _PARTS_PER_YIELD: Final = 8
 """Parts that are read before yielding to other requests: 0.5 ms."""
@@ -84,8 +84,8 @@ async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's delta CRL, or None if the CA has no CRL.
 
     Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
-    It is signed on first use and cached, so that revocations do not sign it. With an external key it is stored with
-    the complete CRL instead, so that it is served while the HSM is unreachable.
+    The empty delta CRL is signed on first use and cached, so that a revocation needs no second signature. With an
+    external key it is stored with the complete CRL instead, so that it can be served while the HSM is unreachable.
     """
     if not ca_id:
         return None
@@ -166,7 +166,7 @@ async def publish_missing_crls(engine: PKIEngine, *key_ids: str) -> list[str]:
 
 
 async def catch_external_failure(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> RequestError | None:
-    """Await a rebuild of a CA's CRL. If the CA's key is external, return an error instead of raising it.
+    """Await a rebuild of a CA's CRL. If it fails and the CA's key is external, return the error instead of raising.
 
     The change that needed the CRL is already stored, and `refresh_crls` retries every minute.
     """
@@ -210,17 +210,17 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
     number = _compute_next_crl_number(engine, ca_id, before)
     next_update = now + int(parse_duration(config.expiry))
-    frame = build_frame(*revocation_signer, number, (now, next_update))
+    skeleton = build_crl_skeleton(*revocation_signer, number, (now, next_update))
     length = 0 if config.disable else sum(size for _, size in parts)
     incremental_signer = IncrementalSigner(*revocation_signer)
-    incremental_signer.update(encode_tbs_prefix(frame, length))
+    incremental_signer.update(encode_tbs_prefix(skeleton, length))
     for index, (key, size) in enumerate(() if config.disable else parts):
         incremental_signer.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
         if index % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
-    incremental_signer.update(frame.after_entries)
+    incremental_signer.update(skeleton.after_entries)
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
-    header, trailer = encode_crl_envelope(frame, length, signature)
+    header, trailer = encode_crl_envelope(skeleton, length, signature)
     head = CRLHead(
         number=number,
         this_update=now,
@@ -284,7 +284,7 @@ def _compute_next_crl_number(engine: PKIEngine, ca_id: str, head: CRLHead | None
 
 
 def _find_expired_weeks(head: CRLHead | None) -> set[str]:
-    """Return the weeks that had already passed when the last CRL was built.
+    """Return the expiry weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
     The caller therefore keeps a week for one more CRL if it receives new entries.
@@ -339,7 +339,7 @@ def import_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Itera
 
 
 async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
-    """Sign a delta CRL with the revocations since the complete CRL, or rebuild that one if there are too many."""
+    """Sign a delta CRL with the pending entries. If there are too many, rebuild the complete CRL instead."""
     async with engine.publish_locks[ca_id]:  # concurrent delta CRLs would get the same number
         prefix, now = f"{CRLS}{ca_id}/", engine.now()
         head, revocation_signer = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
@@ -371,8 +371,8 @@ async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSign
 def _sign_delta(
     revocation_signer: RevocationSigner, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]
 ) -> Steps[DeltaCRL]:
-    frame = build_frame(*revocation_signer, number, validity, base)
-    signed = yield from build_crl(*revocation_signer, frame, entries)
+    skeleton = build_crl_skeleton(*revocation_signer, number, validity, base)
+    signed = yield from build_crl(*revocation_signer, skeleton, entries)
     return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], der=signed)
 
 

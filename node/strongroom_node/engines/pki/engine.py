@@ -56,7 +56,7 @@ ISSUERS_MAX: Final = 256
 """Maximum issuers per mount, and also maximum keys. Chain building searches all of them."""
 
 OCSP_SIGNATURES_MAX: Final = 4
-"""Concurrent calls to an HSM for a mount's OCSP responses. Anonymous clients must leave capacity for issuance."""
+"""Maximum concurrent HSM calls for a mount's OCSP responses, so that anonymous clients leave capacity for issuance."""
 
 ISSUING: Final = "issuing-certificates"
 CRL_SIGNING: Final = "crl-signing"
@@ -64,7 +64,7 @@ _EMPTY_DIRECTORY: Final = NameDirectory()
 _NO_URLS: Final = CertificateURLs()
 _NO_CLUSTER_URLS: Final = ClusterURLs()
 DEFAULT_CRL_CONFIG: Final = CRLConfig(max_crl_entries=100_000)
-"""Vault's defaults. The record's own default of `max_crl_entries` is part of the stored format."""
+"""Vault's default CRL settings. The default of `max_crl_entries` in `CRLConfig` is part of the stored format."""
 
 
 class LoadedKey:
@@ -106,7 +106,7 @@ class LoadedIssuer:
 
     @cached_property
     def responder(self) -> x509.Certificate:
-        """Return the issuer's key in the form that the library's OCSP builders accept."""
+        """Return a stub certificate with the issuer's public key, for the library's OCSP builders."""
         return self.certificate.as_responder()
 
     def get_signer(self, key: SigningKey) -> CASigner:
@@ -200,7 +200,7 @@ class PKIEngine(Engine):
         return find_issuer(self.get_issuer_directory(), reference)
 
     def find_issuer_to_read(self, reference: str) -> str:
-        """Resolve a reference like `find_issuer`. Terraform recognizes a deleted issuer only by the status 500."""
+        """Resolve a reference like `find_issuer`, but fail with 500, by which Terraform recognizes a deleted issuer."""
         try:
             return self.find_issuer(reference)
         except BadRequest as error:
@@ -267,7 +267,7 @@ class PKIEngine(Engine):
         """Run a single function that uses a key, scheduled as in `run_steps`."""
         return self.run_steps(key, wrap_as_job(work, *args))
 
-    def check_key_type_is_readable(self, key_type: str) -> None:
+    def check_all_nodes_support_key_type(self, key_type: str) -> None:
         """Raise BadRequest if an older node of the cluster would misread a key, issuer or role of this key type."""
         if key_type == "mldsa" and not self.view.is_format_readable(MLDSA_FORMAT):
             raise BadRequest(

@@ -28,7 +28,7 @@ from strongroom_storage.view import StorageView
 
 
 class SigningIssuer(msgspec.Struct, frozen=True):
-    """A snapshot of an issuer that may sign certificates, with its signer, chain and URLs."""
+    """An issuer that may sign certificates, as resolved at the time `now`, with its signer, chain and URLs."""
 
     issuer_id: str = msgspec.field(name="name")
     issuer: LoadedIssuer
@@ -51,8 +51,9 @@ def resolve_signing_issuer(engine: PKIEngine, reference: str) -> SigningIssuer:
 async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "default") -> SigningIssuer:
     """Return the issuer that a request names in its path or body, else `fallback`. Raises RequestError.
 
-    Policies restrict issuers through the path `issuer/<ref>/...`. Vault also takes `issuer_ref` from the body of the
-    paths without that prefix, which would bypass such a policy, so the caller must be allowed on the prefixed path too.
+    Policies restrict issuers through the path `issuer/<ref>/...`. On paths without that prefix, Vault also takes
+    `issuer_ref` from the body, which would bypass such a policy. The caller therefore needs access to the prefixed path
+    too.
     """
     reference = request.get("issuer_ref", "")
     if request.relative.startswith("issuer/"):

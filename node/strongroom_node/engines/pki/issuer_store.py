@@ -67,7 +67,7 @@ def rename_in_directory(tx: Transaction, path: str, entry_id: str, name: str) ->
 
 
 def _put_names(tx: Transaction, path: str, names: Mapping[str, str]) -> NameDirectory:
-    """Add entries to a directory, or rename them. The first becomes the default if there is none."""
+    """Add entries to a directory, or rename them. The first entry becomes the default if the directory has none."""
     directory = load_directory(tx, path)
     if len(directory.names.keys() | names.keys()) > ISSUERS_MAX:
         raise BadRequest(f"a mount can have at most {ISSUERS_MAX} {_KIND_NAMES[path]}s")
@@ -105,8 +105,8 @@ def add_key(tx: Transaction, key: SigningKey, name: str = "") -> tuple[str, bool
 
 
 def add_keys(tx: Transaction, keys: Sequence[SigningKey], name: str = "") -> dict[str, bool]:
-    """Store keys and link them to the issuers that lack them. Return for each key's id whether it is new."""
-    key_ids, is_new = _index_keys(tx), dict[str, bool]()
+    """Store keys and link them to issuers with the same public key. Return by ID whether each key is new."""
+    key_ids, is_new = _map_public_keys_to_ids(tx), dict[str, bool]()
     for record in map(build_key_record, keys):
         key_id = key_ids.get(record.public)
         if key_id is None:
@@ -139,7 +139,7 @@ def _update_external_reference(tx: Transaction, key_id: str, record: CAKey) -> N
         tx.put(KEYS + key_id, records.encode(record))
 
 
-def _index_keys(tx: Transaction) -> dict[bytes, str]:
+def _map_public_keys_to_ids(tx: Transaction) -> dict[bytes, str]:
     """Map each public key to its id."""
     keys = ((key_id, tx.get_checked(KEYS + key_id, LoadedKey)) for key_id in load_directory(tx, KEY_DIRECTORY).names)
     return {key.stored.public: key_id for key_id, key in keys if key is not None}
@@ -150,7 +150,7 @@ def _load_issuers(store: StorageView | Transaction) -> dict[str, LoadedIssuer]:
 
 
 def _check_can_sign(certificate: ParsedCertificate) -> None:
-    """Reject a CA whose signatures clients would not verify. Without its key it may still be part of a chain."""
+    """Reject a CA whose signatures clients would not verify. Such a CA can still be imported without its key."""
     if certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
         raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY_ERROR}")
 
@@ -190,7 +190,9 @@ def add_issuers(
     `certificates` are keyed by the id that each gets if it is new.
     `signature_checks` comes from `precompute_chain_signatures`.
     """
-    is_new, key_ids, signing_ids = _match_existing(_load_issuers(tx), certificates), _index_keys(tx), []
+    is_new = _match_existing(_load_issuers(tx), certificates)
+    key_ids = _map_public_keys_to_ids(tx)
+    signing_ids: list[str] = []
     added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
     if not added:
         return is_new

@@ -48,7 +48,7 @@ def explain_missing_pem(text: str, field: str) -> str:
 def select_block(text: str, field: str, labels: Collection[str], error: str) -> Block:
     """Return the first PEM block with one of the labels. Raises BadRequest with Vault's text `error` and the cause.
 
-    Without such a block, a first block with an unknown label is returned: Vault does not check labels.
+    If no block matches and the first block's label is unknown, that block is returned: Vault does not check labels.
     """
     try:
         blocks = parse_pem_blocks(text)

@@ -94,7 +94,7 @@ class ClusterURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     path: str = ""
     aia_path: str = ""
     as_written: dict[str, str] = {}
-    """The paths that were written with a trailing slash, which reads return unchanged."""
+    """The URLs that the operator wrote with a trailing slash, by field name. Reads return this original form."""
 
 
 class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -14,8 +14,11 @@ _PRIVATE_KEY: Final[Fields] = {
     "private_key": Text("The private key, if it is exported. It cannot be read again.", secret=True),
     "private_key_type": Text("Type of the private key."),
 }
-_KEY_NAMES: Final[Fields] = {"key_id": Text("ID of the key."), "key_name": Text("Name of the key.")}
-_ISSUER_NAMES: Final[Fields] = {"issuer_id": Text("ID of the issuer."), "issuer_name": Text("Name of the issuer.")}
+_KEY_ID_AND_NAME: Final[Fields] = {"key_id": Text("ID of the key."), "key_name": Text("Name of the key.")}
+_ISSUER_ID_AND_NAME: Final[Fields] = {
+    "issuer_id": Text("ID of the issuer."),
+    "issuer_name": Text("Name of the issuer."),
+}
 
 SIGNED: Final[Fields] = {
     **_CERTIFICATE,
@@ -26,8 +29,8 @@ SIGNED: Final[Fields] = {
     "authority_key_id": Text("Key identifier of the issuer."),
 }
 ISSUED: Final[Fields] = {"certificate": SIGNED["certificate"], **_PRIVATE_KEY, **SIGNED}
-ROOT: Final[Fields] = {**ISSUED, **_ISSUER_NAMES, **_KEY_NAMES}
-CSR: Final[Fields] = {"csr": Text("The certificate signing request."), **_PRIVATE_KEY, **_KEY_NAMES}
+ROOT: Final[Fields] = {**ISSUED, **_ISSUER_ID_AND_NAME, **_KEY_ID_AND_NAME}
+CSR: Final[Fields] = {"csr": Text("The certificate signing request."), **_PRIVATE_KEY, **_KEY_ID_AND_NAME}
 REVOCATION: Final[Fields] = {
     "revocation_time": UnixTime("When the certificate was revoked; 0 if it was not."),
     "state": Text("`revoked` once the revocation is stored."),
@@ -35,12 +38,12 @@ REVOCATION: Final[Fields] = {
 STORED_CERTIFICATE: Final[Fields] = {
     "certificate": SIGNED["certificate"],
     "revocation_time": REVOCATION["revocation_time"],
-    "issuer_id": _ISSUER_NAMES["issuer_id"],
+    "issuer_id": _ISSUER_ID_AND_NAME["issuer_id"],
     "authority_key_id": SIGNED["authority_key_id"],
 }
-ISSUER: Final[Fields] = {**_ISSUER_NAMES, **_CERTIFICATE, "key_id": _KEY_NAMES["key_id"]}
+ISSUER: Final[Fields] = {**_ISSUER_ID_AND_NAME, **_CERTIFICATE, "key_id": _KEY_ID_AND_NAME["key_id"]}
 KEY: Final[Fields] = {
-    **_KEY_NAMES,
+    **_KEY_ID_AND_NAME,
     "key_type": Text("Type of the key."),
     "external_key_ref": Text("Reference of a key in an HSM or KMS."),
     "subject_key_id": Text("Key identifier, as in certificates."),

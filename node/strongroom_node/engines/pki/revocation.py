@@ -1,4 +1,4 @@
-"""Revoke a certificate and publish that on its CRL, for the API, leases and ACME."""
+"""Revoke a certificate and publish the revocation in its CA's CRL. Used by the API, leases and ACME."""
 
 from typing import Any, Final
 
@@ -57,7 +57,7 @@ def find_stored_certificate(engine: PKIEngine, serial: int) -> tuple[ParsedCerti
 async def find_signing_issuer(engine: PKIEngine, certificate: ParsedCertificate) -> str:
     """Return the id of the issuer that signed a certificate. Raises IssuerMissing if the mount has none."""
     issuers = {issuer_id: engine.get_issuer(issuer_id).certificate for issuer_id in engine.get_issuer_directory().names}
-    # In a thread, because all issuers of a mount may have the same subject.
+    # Runs in a thread: if all issuers have the same subject, the signature is verified against each of them.
     signers = (issuer_id for issuer_id, issuer in issuers.items() if certificate.is_signed_by(issuer))
     if issuer_id := await engine.system.run_blocking(next, signers, ""):
         return str(issuer_id)

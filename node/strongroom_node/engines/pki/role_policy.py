@@ -43,16 +43,16 @@ NAMES_MAX: Final = 100
 
 URI_BYTES_MAX: Final = 2048
 COMMON_NAME_CHARACTERS_MAX: Final = 64
-"""RFC 5280, appendix A.1, ub-common-name."""
+"""Maximum length of a common name: ub-common-name in RFC 5280, appendix A.1."""
 
 REQUEST_CHARACTERS_MAX: Final = 64 << 10
 """Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
 
 
 _INLINE_COMPARISONS_MAX: Final = 500
-"""Comparisons of a name with a pattern that take about a millisecond at worst."""
+"""Maximum number of name-to-pattern comparisons that run on the event loop: about a millisecond at worst."""
 _INLINE_IDNA_CHARACTERS_MAX: Final = 128
-"""Characters whose conversion to Punycode takes about a millisecond."""
+"""Maximum number of characters that are converted to Punycode on the event loop: about a millisecond."""
 
 _LOCALHOST_DOMAINS: Final = ("localhost", "localdomain")
 _LOCALHOST_SUFFIXES: Final = tuple(f".{domain}" for domain in _LOCALHOST_DOMAINS)
@@ -127,7 +127,7 @@ def evaluate_request(
     violations += _find_name_violations("subject alternate name", candidate.hosts, find_violation)
     if candidate.emails or request.other_sans or candidate.addresses or request.uris:
         violations += _find_name_violations(
-            "email address", candidate.emails, lambda name: find_violation(name) or _check_mailbox(name)
+            "email address", candidate.emails, lambda name: find_violation(name) or _find_violated_mailbox_rule(name)
         )
         violations += _find_other_san_violations(role, request.other_sans)
         violations += _find_ip_san_violations(role, candidate.addresses, request.source)
@@ -260,12 +260,12 @@ def _convert_common_name(role: Role, name: str, find_violation: Callable[[str], 
         return ""
     if is_host(host):
         return host
-    # `svc_backup` may be a user name, so it must not fail a role that validates SANs but not common names.
+    # `svc_backup` may be a user name, so it becomes a SAN only if the role allows that SAN.
     is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not find_violation(host)
     return host if is_san else ""
 
 
-def _check_mailbox(name: str) -> str:
+def _find_violated_mailbox_rule(name: str) -> str:
     return "" if is_mailbox(name) else f"{_INVALID_MAILBOX}: {name}"
 
 
@@ -331,7 +331,7 @@ def find_violated_rule(role: Role, text: str, display_name: str) -> str:
             and _matches_display_name(role, name, display_name.lower())
         )
     )
-    return "" if is_allowed else _check_allowed_domains(role, name)
+    return "" if is_allowed else _find_violated_domain_rule(role, name)
 
 
 def _is_valid_hostname(name: ParsedName) -> bool:
@@ -373,7 +373,7 @@ def _iter_parent_domains(name: ParsedName) -> Iterator[str]:
         yield parent
 
 
-def _check_allowed_domains(role: Role, name: ParsedName) -> str:
+def _find_violated_domain_rule(role: Role, name: ParsedName) -> str:
     """Return the rule that excludes a name from the role's domains, or "" if the name belongs to one."""
     domains, globs = _index_domains(role.allowed_domains)
     text = name.text.lower()

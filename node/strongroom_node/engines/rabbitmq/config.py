@@ -27,9 +27,12 @@ USERNAME_TEMPLATE: Final = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
 NAME_BYTES_MAX: Final = 255
 """RabbitMQ's limit for names."""
 PERMISSIONS_LENGTH_MAX: Final = 256 << 10
-"""Enough for 3,000 virtual hosts, each of which costs one request to RabbitMQ for every new user."""
+"""Maximum length of `vhosts` and of `vhost_topics`: enough for 3,000 virtual hosts.
 
-_REGEX_CHARACTERS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
+Each virtual host costs one request to RabbitMQ for every new user.
+"""
+
+_REGEX_CHARACTER_REPLACEMENTS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
 """Regex characters to replace: callers choose display names, and RabbitMQ puts `{username}` in patterns unescaped."""
 
 T = TypeVar("T")
@@ -37,7 +40,7 @@ T = TypeVar("T")
 
 def generate_username(template: str, display_name: str, role: str, now: float) -> str:
     """Generate a username from a template, or from the default template if it is "". Raises BadRequest."""
-    values = {"DisplayName": display_name.translate(_REGEX_CHARACTERS), "RoleName": role}
+    values = {"DisplayName": display_name.translate(_REGEX_CHARACTER_REPLACEMENTS), "RoleName": role}
     try:
         name = UsernameTemplate(template or USERNAME_TEMPLATE, values).fill(values, now)
     except TemplateInvalid as error:

@@ -39,7 +39,7 @@ class RabbitMQLeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The tags and permissions of generated users: name patterns per virtual host, and for topics per exchange."""
+    """The tags and permissions of generated users: patterns by virtual host, and for topics also by exchange."""
 
     tags: str = ""
     vhosts: dict[str, dict[str, str]] = {}
@@ -76,7 +76,7 @@ class RabbitMQEngine(Engine):
     async def call_api(self, operation: str, method: str, *path: str, body: Any = None) -> None:
         """Send one API request to the given path segments. `operation` is the metrics label: "make" or "remove".
 
-        Raises ResourceNotFound, BadRequest for other errors of the caller, SystemRejected and SystemUnreachable.
+        Raises ResourceNotFound, BadRequest for other client errors, SystemRejected and SystemUnreachable.
         """
         connection = self.get_connection_config()
         with self.system.connection().track_call(operation):

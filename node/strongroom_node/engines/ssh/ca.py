@@ -1,4 +1,4 @@
-"""The default issuer through Vault's paths: generate or import its key, publish the public key, and delete it."""
+"""Vault's single-CA paths, which generate, import, publish and delete the key of the default issuer."""
 
 from typing import Final
 
@@ -45,7 +45,7 @@ def _require_unconfigured(source: StorageView | Transaction) -> None:
         raise BadRequest(_ALREADY_CONFIGURED)
 
 
-def _is_generated(request: Request) -> bool:
+def _should_generate_key(request: Request) -> bool:
     """Return whether the request is for a generated key pair. Raise BadRequest if it also has keys to import."""
     has_keys = bool(request.get("private_key") or request.get("public_key"))
     if request.get("external_key_ref"):
@@ -61,7 +61,7 @@ def _is_generated(request: Request) -> bool:
 async def create_stored_ca(engine: SSHEngine, request: Request) -> StoredCA:
     """Generate, import or pin the key that a request with `KEY_FIELDS` describes."""
     private_text, public_text = str(request.get("private_key", "")), str(request.get("public_key", ""))
-    if _is_generated(request):
+    if _should_generate_key(request):
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
         private = await engine.system.run_long(key_spec.generate_key)
     elif reference := request.get("external_key_ref"):
@@ -72,7 +72,7 @@ async def create_stored_ca(engine: SSHEngine, request: Request) -> StoredCA:
 
 
 async def _pin_external_key(engine: SSHEngine, reference: str) -> StoredCA:
-    """Build the record of an issuer with an external key. No such key exists below storage format 4."""
+    """Build the record of an issuer with an external key. External keys require storage format 4."""
     public = await engine.system.external_keys.fetch_public_key(reference)
     is_curve_supported = not isinstance(public, ec.EllipticCurvePublicKey) or public.curve.name in keypair.CURVE_NAMES
     if not isinstance(public, keypair.PublicKey) or not is_curve_supported:
@@ -82,7 +82,7 @@ async def _pin_external_key(engine: SSHEngine, reference: str) -> StoredCA:
 
 async def configure(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import the default issuer, if there is none."""
-    is_generated = _is_generated(request)
+    is_generated = _should_generate_key(request)
     _require_unconfigured(engine.view)
     stored = await create_stored_ca(engine, request)
     with engine.view.transaction() as tx:
@@ -142,8 +142,10 @@ async def reject_dynamic_key_tidy(_engine: SSHEngine, _request: Request) -> Resp
     )
 
 
-_MANAGED_KEY: Final = Unsupported("Managed keys are not supported; use external_key_ref.")
-_SNAPSHOT: Final = Unsupported("Single records cannot be read from a snapshot; restore the whole snapshot.", query=True)
+_UNSUPPORTED_MANAGED_KEY_FIELD: Final = Unsupported("Managed keys are not supported; use external_key_ref.")
+_UNSUPPORTED_SNAPSHOT_FIELD: Final = Unsupported(
+    "Single records cannot be read from a snapshot; restore the whole snapshot.", query=True
+)
 
 KEY_FIELDS: Final[dict[str, Field]] = {
     "generate_signing_key": Bool("Whether to generate the key pair; otherwise provide both keys."),
@@ -156,15 +158,19 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     "external_key_ref": Text(
         "Reference to a signing key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs)."
     ),
-    "managed_key_id": _MANAGED_KEY,
-    "managed_key_name": _MANAGED_KEY,
+    "managed_key_id": _UNSUPPORTED_MANAGED_KEY_FIELD,
+    "managed_key_name": _UNSUPPORTED_MANAGED_KEY_FIELD,
 }
 
 PATHS = (
     *CA.paths(
         "config/ca",
         watchable=True,
-        fields={**KEY_FIELDS, "read_snapshot_id": _SNAPSHOT, "recover_snapshot_id": _SNAPSHOT},
+        fields={
+            **KEY_FIELDS,
+            "read_snapshot_id": _UNSUPPORTED_SNAPSHOT_FIELD,
+            "recover_snapshot_id": _UNSUPPORTED_SNAPSHOT_FIELD,
+        },
         read=read,
         write=configure,
         delete=delete,

@@ -22,7 +22,7 @@ SIGNATURE_ALGORITHMS: Final = ("", "default", *_HASHES)
 """The signature algorithms that a role may select for an RSA CA."""
 
 _CURVE_HASHES: Final = {256: hashes.SHA256(), 384: hashes.SHA384(), 521: hashes.SHA512()}
-"""RFC 5656, section 6.2.1."""
+"""The hash of an ECDSA signature, by curve size (RFC 5656, section 6.2.1)."""
 
 _PLACEHOLDER_KEY: Final = ed25519.Ed25519PrivateKey.generate()
 _PLACEHOLDER_TRAILER_BYTES: Final = (

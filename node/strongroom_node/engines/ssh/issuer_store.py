@@ -1,6 +1,6 @@
 """The issuers (CA key pairs) of an SSH mount: their records, and the resolution of references to them.
 
-The default issuer is stored under the key of the single CA of earlier releases, and every other issuer under its ID.
+The default issuer is stored where earlier releases stored their single CA. Other issuers are stored under their IDs.
 An existing CA is therefore the default issuer without a migration, and each private key is stored once.
 """
 
@@ -30,7 +30,7 @@ _MULTIPLE_ISSUERS_FORMAT: Final = 4
 
 
 class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A stored issuer: the private key in PKCS#8, and the OpenSSH public key, as written if it was imported."""
+    """A stored issuer: the private key in PKCS#8, and the OpenSSH public key, verbatim if it was imported."""
 
     private: bytes
     public: str
@@ -43,10 +43,10 @@ class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def id(self) -> str:
         """The issuer's ID. It is derived from the key, so that all nodes agree on it for a CA of an earlier release."""
-        return self.inherited_id or str(UUID(bytes=hashlib.sha256(self.bare_public.encode()).digest()[:16]))
+        return self.inherited_id or str(UUID(bytes=hashlib.sha256(self.public_without_comment.encode()).digest()[:16]))
 
     @property
-    def bare_public(self) -> str:
+    def public_without_comment(self) -> str:
         """The public key without its comment."""
         return " ".join(self.public.split(maxsplit=2)[:2])
 
@@ -76,7 +76,7 @@ class Issuer:
     @cached_property
     def public(self) -> PublicKey:
         """The public key."""
-        return keypair.parse_public_key(self.stored.bare_public)
+        return keypair.parse_public_key(self.stored.public_without_comment)
 
 
 def build_stored_ca(private: PrivateKey, public_text: str, *, name: str = "", inherited_id: str = "") -> StoredCA:
@@ -115,7 +115,14 @@ def find_issuer(source: StorageView | Transaction, reference: str) -> Issuer | N
 
 def find_issuer_with_key(tx: Transaction, stored: StoredCA) -> Issuer | None:
     """Return the issuer that has the public key of `stored`, or None."""
-    return next((issuer for issuer in iterate_issuers(tx) if issuer.stored.bare_public == stored.bare_public), None)
+    return next(
+        (
+            issuer
+            for issuer in iterate_issuers(tx)
+            if issuer.stored.public_without_comment == stored.public_without_comment
+        ),
+        None,
+    )
 
 
 def require_same_external_key_ref(existing: StoredCA, stored: StoredCA) -> None:

@@ -32,14 +32,14 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 
 NAME_CHARACTERS_MAX: Final = 256
-_NAME: Final = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
+_NAME_PATTERN: Final = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
 
 
 def validate_issuer_name(tx: Transaction, name: str, own_id: str = "") -> str:
-    """Return a name that is empty, or valid and not a reference to another issuer. Raises BadRequest."""
+    """Return the name, which may be empty. Raise BadRequest if it is invalid or refers to another issuer."""
     if name.lower() == DEFAULT_REFERENCE:
         raise BadRequest("reserved keyword 'default' can not be used as issuer name")
-    if name and (len(name) > NAME_CHARACTERS_MAX or not _NAME.fullmatch(name)):
+    if name and (len(name) > NAME_CHARACTERS_MAX or not _NAME_PATTERN.fullmatch(name)):
         raise BadRequest("issuer name contained invalid characters")
     if (existing := find_issuer(tx, name)) and existing.id != own_id:
         raise BadRequest("issuer name already in use")

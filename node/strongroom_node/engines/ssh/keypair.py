@@ -115,7 +115,7 @@ def encode_private_key(key: PrivateKey) -> str:
 def check_key_length(key: PublicKey, allowed: Mapping[str, tuple[int, ...]]) -> None:
     """Raise BadRequest unless a role allows keys of this type and size.
 
-    A named curve and Ed25519 have a fixed size, so any configured number matches. Ed25519 counts as 0 bits.
+    If the role's type name implies the size, as `ecdsa-sha2-nistp256` and `ed25519` do, any configured size matches.
     """
     key_type, bits = "ed25519", 0
     if not isinstance(key, ed25519.Ed25519PublicKey):

@@ -22,13 +22,13 @@ from strongroom_storage.crypto.entropy import generate_uuid7
 from strongroom_storage.transaction import Transaction
 
 OTPS: Final = "otp/"
-"""Prefix of OTP records, keyed by the OTP's timestamp and SHA-256 hash, because storage paths are not encrypted.
+"""Prefix of OTP records. The key is the OTP's timestamp and its SHA-256 hash, as storage paths are not encrypted.
 
-OTPs that expire together are therefore adjacent. They have 74 random bits and need no salt. OTPs of earlier releases
-are fully random and keyed by their hash alone; a node of such a release cannot find the current ones.
+The timestamp makes OTPs that expire together adjacent. An OTP has 74 random bits, so the hash needs no salt. OTPs of
+earlier releases are fully random and keyed by their hash alone; a node of such a release cannot find timestamped OTPs.
 """
 _TIMESTAMPED_OTP: Final = re.compile("([0-9a-f]{8})-([0-9a-f]{4})-7")
-_CHARACTERS_MAX: Final = 64
+_OTP_CHARACTERS_MAX: Final = 64
 """Maximum length of an OTP that an unauthenticated client may submit. Generated OTPs are UUIDs of 36 characters."""
 _ECHO: Final = ("verify-echo-request", "verify-echo-response")
 """The request and response with which the helper tests its connection to the server."""
@@ -119,7 +119,7 @@ async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Respons
     password = str(request.get("otp", ""))
     if password == _ECHO[0]:
         return Response(data={"message": _ECHO[1]})
-    if len(password) > _CHARACTERS_MAX:
+    if len(password) > _OTP_CHARACTERS_MAX:
         raise BadRequest("OTP not found")
     otp_path = build_otp_path(password)
     with engine.view.transaction() as tx:

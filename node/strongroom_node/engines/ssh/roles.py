@@ -188,4 +188,5 @@ _LIST_PATH, _ROLE_PATH = ROLES.paths(
         "Keys and signing": "*key_id* *key_lengths algorithm_signer issuer_ref",
     },
 )
-PATHS = (_LIST_PATH, replace(_ROLE_PATH, update=write_role))  # unlike `write`, this keeps `rebuild_response`
+# Passing `write=write_role` to `ROLES.paths` would drop the path's `rebuild_response`.
+PATHS = (_LIST_PATH, replace(_ROLE_PATH, update=write_role))

@@ -31,7 +31,7 @@ PRINCIPALS_MAX: Final = 256
 
 TEXT_BYTES_MAX: Final = 16 << 10
 """Maximum size of all strings in a certificate together. Servers reject large certificates."""
-_TOO_LONG: Final = f"key_id, principals and options have more than {TEXT_BYTES_MAX} bytes in total"
+_TEXT_TOO_LONG_ERROR: Final = f"key_id, principals and options have more than {TEXT_BYTES_MAX} bytes in total"
 
 _DOT: Final = re.compile(r"\.")
 _PLACEHOLDER: Final = re.compile(r"\{\{\s*(\w+)\s*\}\}")
@@ -109,14 +109,14 @@ def _check_request_size(request: Request) -> None:
     options = (*request.get("critical_options", {}).items(), *request.get("extensions", {}).items())
     texts = (request.get("valid_principals", ""), *(text for option in options for text in option))
     if sum(map(len, texts)) > TEXT_BYTES_MAX:
-        raise BadRequest(_TOO_LONG)
+        raise BadRequest(_TEXT_TOO_LONG_ERROR)
 
 
 def _check_certificate_size(template: SSHCertificateTemplate) -> None:
     options = (*template.critical_options.items(), *template.extensions.items())
     texts = (template.key_id, *template.principals, *(text for option in options for text in option))
     if sum(len(text.encode()) for text in texts) > TEXT_BYTES_MAX:
-        raise BadRequest(_TOO_LONG)
+        raise BadRequest(_TEXT_TOO_LONG_ERROR)
 
 
 def _select_cert_type(request: Request, role: SigningRole) -> str:

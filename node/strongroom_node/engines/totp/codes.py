@@ -36,15 +36,15 @@ async def validate_code(engine: TOTPEngine, request: Request) -> Response | None
         key = _require_key(KEYS.get(tx, name), request)
         if len(code) != key.totp.digits:
             raise BadRequest(f"invalid number of digits for the code: expected {key.totp.digits}")
-        periods = key.totp.find_periods(code, now)
-        if periods.intersection(key.used_time_steps):
+        matching_time_steps = key.totp.find_periods(code, now)
+        if matching_time_steps.intersection(key.used_time_steps):
             raise BadRequest("code already used; wait until the next time period")
-        if periods:
+        if matching_time_steps:
             oldest = key.totp.counter(now) - key.totp.skew
-            used = sorted(periods.union(number for number in key.used_time_steps if number >= oldest))
+            used = sorted(matching_time_steps.union(number for number in key.used_time_steps if number >= oldest))
             KEYS.put(tx, name, key, msgspec.structs.replace(key, used_time_steps=tuple(used)))
     await tx.commit()
-    return Response(data={"valid": bool(periods)})
+    return Response(data={"valid": bool(matching_time_steps)})
 
 
 def _require_key(key: StoredTOTPKey | None, request: Request) -> StoredTOTPKey:

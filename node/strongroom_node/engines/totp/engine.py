@@ -10,7 +10,7 @@ from strongroom_node.sdk.records import Records
 
 
 class StoredTOTPKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A stored key. `used_time_steps` records accepted codes for as long as they could be replayed."""
+    """A stored key. `used_time_steps` holds the time steps of accepted codes while those codes could be replayed."""
 
     totp: TOTP
     issuer: str = ""

@@ -35,7 +35,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     )
 
     def replace_key(before: StoredTOTPKey | None, _request: Request) -> StoredTOTPKey:
-        if before is None or not _has_same_codes(before.totp, key.totp):
+        if before is None or not _produces_same_codes(before.totp, key.totp):
             return key
         return msgspec.structs.replace(key, used_time_steps=before.used_time_steps)
 
@@ -43,7 +43,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
     return enrollment
 
 
-def _has_same_codes(old: TOTP, new: TOTP) -> bool:
+def _produces_same_codes(old: TOTP, new: TOTP) -> bool:
     """Return whether a rewritten key produces the same codes, so that used codes must stay marked as used."""
     return old.period == new.period and hmac.compare_digest(old.secret, new.secret)
 

@@ -89,10 +89,13 @@ async def store_restored_key(
     force: bool,
     exists_error: type[BadRequest] = BadRequest,
 ) -> None:
-    """Store a decoded backup. Raises BadRequest for an invalid name, and `exists_error` unless `force` is set."""
+    """Store a decoded backup.
+
+    Raises BadRequest for an invalid name, and `exists_error` if the key exists and `force` is not set.
+    """
     if not is_name(name):
         raise BadRequest(f"{_RESTORE_ERROR_PREFIX}the key name is missing or invalid")
-    engine.check_type_is_readable(key.key_type)
+    engine.check_all_nodes_support_key_type(key.key_type)
     changes: dict[str, Any] = {"id": generate_key_id(), "restore_info": BackupStamp(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:

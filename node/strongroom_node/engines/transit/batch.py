@@ -15,13 +15,13 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 ITEMS_MAX: Final = 10_000
-"""The listener's JSON limits are sized for this. The slowest operation (RSA-4096) then takes 30 s on one thread."""
+"""Maximum items per batch. The listener's JSON limits are sized for it; with RSA-4096 it takes 30 s on one thread."""
 
 EXTERNAL_ITEMS_MAX: Final = 1000
-"""For an external key. Items are sent to the HSM one at a time, so that a batch does not crowd out other requests."""
+"""Maximum items per batch for an external key. They go to the HSM one at a time, so other requests are not starved."""
 
 SLICE_ITEMS: Final = 16
-"""Occupies a pool thread for up to 50 ms before other jobs can run."""
+"""Items per slice. A slice of slow operations occupies a pool thread for up to 50 ms before other jobs can run."""
 SLICE_ITEMS_LARGE: Final = 128
 """Slice size for fast operations that run on a thread only because the request is large."""
 YIELD_INTERVAL_SECONDS: Final = 0.001
@@ -29,7 +29,7 @@ YIELD_INTERVAL_SECONDS: Final = 0.001
 
 _FAILURE_STATUS: Final = 400
 _ALLOWED_STATUSES: Final = range(200, 500)
-"""Statuses that a caller may choose. A 5xx would wrongly report a server failure, and clients would retry."""
+"""Allowed values of `partial_failure_response_code`. A 5xx would report a server failure and cause retries."""
 _BODILESS_STATUSES: Final = frozenset({204, 205, 304})
 
 

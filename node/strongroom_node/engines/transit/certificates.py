@@ -24,7 +24,7 @@ from strongroom_node.sdk.response import Response
 
 TEXT_BYTES_MAX: Final = 64 << 10
 CHAIN_LENGTH_MAX: Final = 16
-"""No known verifier accepts a longer chain. The whole chain is stored in the version's record."""
+"""Maximum certificates in a chain, which is stored in the version's record. No known verifier accepts more."""
 
 _NO_VERSION: Final = "no such key version"
 
@@ -53,7 +53,7 @@ def _select_version(key: TransitKey, request: Request) -> int:
 
 
 def _select_hash(key_type: KeyType) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
-    """Return the hash for signing a CSR with this key type, or None for a type that has its own."""
+    """Return the hash for signing a CSR with this key type, or None if the algorithm fixes the hash."""
     if key_type.family in {KeyFamily.ED25519, KeyFamily.MLDSA}:
         return None
     bits = 0 if key_type.curve is None else key_type.curve.key_size

@@ -117,13 +117,13 @@ async def write_cache_config(engine: TransitEngine, request: Request) -> Respons
     return Response(data={"size": size})
 
 
-_NAME: Final = Text("Name of the key.")
+_NAME_FIELD: Final = Text("Name of the key.")
 
 PATHS = (
     Path(
         "keys/{name}/config",
         fields={
-            "name": _NAME,
+            "name": _NAME_FIELD,
             "min_decryption_version": Int("Oldest version that may decrypt and verify."),
             "min_encryption_version": Int("Oldest version that may encrypt and sign; 0 for no minimum."),
             "deletion_allowed": Bool("Whether the key may be deleted."),
@@ -137,7 +137,7 @@ PATHS = (
     ),
     Path(
         "keys/{name}/rotate",
-        fields={"name": _NAME, "external_key_ref": EXTERNAL_KEY_FIELD, **MANAGED_KEY_FIELDS},
+        fields={"name": _NAME_FIELD, "external_key_ref": EXTERNAL_KEY_FIELD, **MANAGED_KEY_FIELDS},
         update=rotate,
         response_fields=responses.KEY,
         help="Rotate a key, which adds a version.",
@@ -149,7 +149,7 @@ PATHS = (
     ),
     Path(
         "keys/{name}/trim",
-        fields={"name": _NAME, "min_available_version": Int("Oldest version to keep.")},
+        fields={"name": _NAME_FIELD, "min_available_version": Int("Oldest version to keep.")},
         update=trim,
         response_fields=responses.KEY,
         help="Permanently delete old versions of a key.",

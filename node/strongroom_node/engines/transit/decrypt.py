@@ -48,7 +48,7 @@ _MISSING_CIPHERTEXT: Final = "missing ciphertext to decrypt"
 
 
 class DecryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
-    """One ciphertext to decrypt. `key_version` and the last two padding schemes apply to rewrapping only."""
+    """One ciphertext to decrypt. Only rewrapping uses `key_version` and the `*_padding_scheme` fields."""
 
     ciphertext: str = ""
     context: str | None = None
@@ -86,7 +86,7 @@ class ExternalDecryptor:
         return {"plaintext": encode_json_base64(plaintext)}
 
     async def rewrap_item(self, item: DecryptItem) -> Result:
-        """Encrypt one item again and return its result."""
+        """Rewrap one item and return its result."""
         plaintext, associated_data = await self._decrypt(item, item.decrypt_padding_scheme)
         return await self._encryptor.encrypt(item.key_version, plaintext, associated_data, item.encrypt_padding_scheme)
 

@@ -148,7 +148,7 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
     if key.key_type.is_external:
         outcome = await run_external_batch(items, ExternalEncryptor(engine, key).encrypt_item, build_error_result)
         return build_batch_response_with_status(request, *outcome)
-    # Fetch exactly the nonces for the whole batch in one system call. No byte is read twice.
+    # Generate the nonces of the whole batch with one system call. `read` never returns the same bytes twice.
     random = BytesIO(random_bytes(len(items) * key.key_type.nonce_bytes)).read
     resolve_target = cache(
         partial(resolve_encryption_version, engine, record.require_not_soft_deleted(key), random=random)

@@ -22,7 +22,7 @@ ROTATION_INDEX: Final = "due/"
 _ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one is recreated under the same name.
 
 
-def _sync_key_change(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
+def _update_index_and_versions(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
     """Update a key's entry in the rotation index, and delete its versions if the key is deleted."""
     old_due, new_due = (0 if key is None else key.compute_next_rotation() for key in (before, after))
     if old_due != new_due:
@@ -35,7 +35,7 @@ def _sync_key_change(tx: Transaction, name: str, before: TransitKey | None, afte
 
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
-KEYS: Final = Records("key/", TransitKey, on_change=_sync_key_change)
+KEYS: Final = Records("key/", TransitKey, on_change=_update_index_and_versions)
 
 
 class TransitEngine(Engine):
@@ -79,7 +79,7 @@ class TransitEngine(Engine):
         self, key_type: KeyType, key_size: int = 0, external_key_ref: str = ""
     ) -> VersionRecord:
         """Generate key material, off the event loop for RSA, or pin an external key. Raises BadRequest."""
-        self.check_type_is_readable(key_type)
+        self.check_all_nodes_support_key_type(key_type)
         if key_type.is_external:
             if not external_key_ref:
                 raise BadRequest(f"must provide external_key_ref for a key of type {key_type.name}")
@@ -90,7 +90,7 @@ class TransitEngine(Engine):
             return await self.system.run_long(versions.generate_material, key_type, key_size)
         return versions.generate_material(key_type, key_size)
 
-    def check_type_is_readable(self, key_type: KeyType) -> None:
+    def check_all_nodes_support_key_type(self, key_type: KeyType) -> None:
         """Raise BadRequest if an older node of the cluster could not load a key of this type."""
         if key_type.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
             raise BadRequest(

@@ -20,12 +20,12 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _VERSION_PATTERN: Final = re.compile(r"v?(-?[0-9]{1,9})")
-_PRIVATE_TYPES: Final = frozenset({"encryption-key", "signing-key", "hmac-key"})
-_PUBLIC_TYPES: Final = frozenset({"public-key", "certificate-chain"})
+_PRIVATE_EXPORT_TYPES: Final = frozenset({"encryption-key", "signing-key", "hmac-key"})
+_PUBLIC_EXPORT_TYPES: Final = frozenset({"public-key", "certificate-chain"})
 
 
 def select_versions(key: TransitKey, text: str | None) -> list[int]:
-    """Return the versions that a URL selects: one number, `latest`, or by default all readable. Raises BadRequest."""
+    """Return the versions that a URL selects: a number, `latest`, or else all that may decrypt. Raises BadRequest."""
     if text is None:
         return list(range(max(key.first_version, key.min_decryption_version), key.latest_version + 1))
     if text == "latest":
@@ -40,10 +40,10 @@ def select_versions(key: TransitKey, text: str | None) -> list[int]:
     return [version_number]
 
 
-def _check_type(key: TransitKey, export_type: str) -> None:
-    if export_type not in _PRIVATE_TYPES | _PUBLIC_TYPES:
+def _check_export_type(key: TransitKey, export_type: str) -> None:
+    if export_type not in _PRIVATE_EXPORT_TYPES | _PUBLIC_EXPORT_TYPES:
         raise BadRequest(f"invalid export type: {export_type[:32]}")
-    if export_type in _PRIVATE_TYPES and not key.exportable:
+    if export_type in _PRIVATE_EXPORT_TYPES and not key.exportable:
         raise BadRequest("private key material is not exportable")
     if key.key_type.is_external and export_type in {"encryption-key", "signing-key"}:
         raise BadRequest("an external key cannot be exported from its HSM or KMS")
@@ -51,7 +51,7 @@ def _check_type(key: TransitKey, export_type: str) -> None:
         raise BadRequest("encryption not supported for the key")
     if export_type == "signing-key" and not key.key_type.signs:
         raise BadRequest("signing not supported for the key")
-    if export_type in _PUBLIC_TYPES and not key.key_type.signs:
+    if export_type in _PUBLIC_EXPORT_TYPES and not key.key_type.signs:
         raise BadRequest(f"unknown key type {key.type} for export type {export_type}")
 
 
@@ -91,7 +91,7 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     key = engine.get_key(name)
     if key is None:
         return None
-    _check_type(record.require_not_soft_deleted(key), export_type)
+    _check_export_type(record.require_not_soft_deleted(key), export_type)
     version_numbers = select_versions(key, cast("str | None", request.fields.get("version")))
     stored = [engine.read_version_record(key, version_number) for version_number in version_numbers]
     texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.key_type.family)

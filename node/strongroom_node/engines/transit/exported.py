@@ -82,7 +82,7 @@ def encode_as_backup(document: dict[str, Any]) -> bytes:
         "versions": None,
         "keys": entries,
         "type": gojson.TYPE_NUMBERS[key.type],
-        "key_size": HMAC_KEY_BYTES_MIN if key.type == "hmac" else 0,  # marks the type; the material has the real size
+        "key_size": HMAC_KEY_BYTES_MIN if key.type == "hmac" else 0,  # any size but 0 identifies an HMAC key
         "kdf": int(key.kdf == HKDF),
         "latest_version": first + len(entries) - 1,
         "min_available_version": first if first > 1 else 0,

@@ -48,9 +48,9 @@ from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 
-_NANOSECONDS: Final = 1_000_000_000
+_NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 _KDFS: Final = (COUNTER_KDF, HKDF)
-"""Indexed by the KDF's number in a backup."""
+"""The KDF names, indexed by their numbers in a backup."""
 
 TYPE_NUMBERS: Final = {
     "aes256-gcm96": 0,
@@ -70,7 +70,7 @@ TYPE_NUMBERS: Final = {
     "mldsa-87": 14,
     "external-key": 10000,
 }
-"""OpenBao's numbers. Vault's are the same up to 9; its 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
+"""OpenBao's key type numbers. Vault's are the same up to 9; its 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
 _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
 _VAULT_HMAC_NUMBER: Final = 11
 
@@ -98,7 +98,7 @@ _DECODE_ERRORS: Final = (*PARSE_ERRORS, LookupError, AttributeError, ArithmeticE
 """Errors raised by a malformed document or by invalid key components."""
 
 _CONVERGENT_VERSION: Final = 3
-"""The only supported convergent encryption version. The key's own field is then -1: each version has its own."""
+"""The only supported convergent encryption version. Each key version stores it, and the policy stores -1."""
 
 
 # --- writing
@@ -130,7 +130,7 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
         "allow_plaintext_backup": key.plaintext_backup,
         "version_template": "",
         "storage_prefix": "",
-        "auto_rotate_period": key.auto_rotate_period * _NANOSECONDS,
+        "auto_rotate_period": key.auto_rotate_period * _NANOSECONDS_PER_SECOND,
         "Imported": key.imported,
         "AllowImportedKeyRotation": key.allow_rotation,
         "soft_deleted": key.soft_deleted,
@@ -252,7 +252,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         imported=_read_bool(policy, "Imported"),
         allow_rotation=_read_bool(policy, "AllowImportedKeyRotation"),
         auto_rotate_period=record.validate_rotation_period(
-            _require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS
+            _require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS_PER_SECOND
         ),
         key_size=len(stored[-1].secret) if key_type.family is KeyFamily.HMAC else 0,
         backup_info=_parse_backup_stamp(policy.get("backup_info")),
@@ -271,7 +271,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
 
 
 def _read_type(policy: dict[str, Any]) -> KeyType:
-    """Return the key type. Only an HMAC key has a `key_size`, which resolves the numbers with two meanings."""
+    """Return the key type. Vault and OpenBao disagree on types 10 and 11, but only an HMAC key has a `key_size`."""
     type_number = _require_int(policy["type"])
     has_size = bool(policy.get("key_size"))
     if type_number == _VAULT_HMAC_NUMBER and has_size:
@@ -349,7 +349,7 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
         raw = decode_base64(entry["public_key"])
         return VersionRecord(type="ed25519", public=encode_public_der(ed25519.Ed25519PublicKey.from_public_bytes(raw)))
     secret = decode_base64(entry["key"])
-    version_record = versions.build_record_from_ed25519(
+    version_record = versions.build_ed25519_record_with_hmac_key(
         ed25519.Ed25519PrivateKey.from_private_bytes(secret[:SEED_BYTES])
     )
     if version_record.secret != secret:

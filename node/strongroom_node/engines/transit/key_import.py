@@ -29,7 +29,7 @@ from strongroom_node.engines.transit.keys import (
 from strongroom_node.engines.transit.record import COUNTER_KDF, HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.engines.transit.wrapping import (
-    PUBLIC_TEXT_BYTES_MAX,
+    PUBLIC_KEY_PEM_BYTES_MAX,
     get_wrapping_key,
     parse_key_material,
     parse_oaep_hash,
@@ -52,7 +52,7 @@ async def _read_imported_version(engine: TransitEngine, request: Request, key_ty
     """Read the key version from a request, given as a wrapped key or a public key. Raises BadRequest."""
     if key_type.is_external:
         raise BadRequest("unable to import keys to a policy of type external key")
-    engine.check_type_is_readable(key_type)
+    engine.check_all_nodes_support_key_type(key_type)
     public = request.get("public_key", "")
     if not request.has("ciphertext"):
         return parse_public_key(key_type, public)
@@ -136,7 +136,7 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
 async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
     """Add a version to an imported key, unless the key has been replaced since it was read.
 
-    A private key that matches a public-only latest version completes that version instead of adding one.
+    If the latest version has only the matching public key, the private key is added to that version instead.
     """
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
@@ -205,8 +205,8 @@ async def derive_ecdh_key(engine: TransitEngine, request: Request) -> Response |
 
 
 def _read_peer_key(text: str, key_type: KeyType) -> ec.EllipticCurvePublicKey:
-    if len(text) > PUBLIC_TEXT_BYTES_MAX:
-        raise BadRequest(f"the peer public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
+    if len(text) > PUBLIC_KEY_PEM_BYTES_MAX:
+        raise BadRequest(f"the peer public key is larger than {PUBLIC_KEY_PEM_BYTES_MAX} bytes")
     try:
         peer = load_public_key(text)
     except PARSE_ERRORS:
@@ -220,7 +220,7 @@ def _read_peer_key(text: str, key_type: KeyType) -> ec.EllipticCurvePublicKey:
     return peer
 
 
-_SOURCE_FIELDS: Final[dict[str, Field]] = {
+_KEY_MATERIAL_FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key."),
     "ciphertext": Text("The key, wrapped for the mount's wrapping key, in base64.", secret=True),
     "public_key": Text("Public key in PEM, to import without the private key.", syntax="file"),
@@ -235,7 +235,7 @@ PATHS = (
     Path(
         "keys/{name}/import",
         fields={
-            **_SOURCE_FIELDS,
+            **_KEY_MATERIAL_FIELDS,
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES),
             "parameter_set": PARAMETER_SET_FIELD,
             "derived": Bool("Whether to enable key derivation, which requires a context in every operation."),
@@ -252,7 +252,7 @@ PATHS = (
     Path(
         "keys/{name}/import_version",
         fields={
-            **_SOURCE_FIELDS,
+            **_KEY_MATERIAL_FIELDS,
             "version": Int(
                 "Version to add the private key to. Default: the latest if it lacks one, else a new version."
             ),

@@ -59,7 +59,7 @@ class KeyType:
     derives: bool = False
     """True if keys of this type support derivation from a context."""
     is_external: bool = False
-    """True if the keys stay in an HSM or a KMS. Whether one really encrypts or signs then depends on that key."""
+    """True if the keys stay in an HSM or a KMS. The external key then determines which operations work."""
 
     @property
     def is_rsa(self) -> bool:

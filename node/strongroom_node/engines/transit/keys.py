@@ -263,7 +263,7 @@ async def _set_soft_deleted(
     return response
 
 
-_NAME: Final = Text("Name of the key.")
+_NAME_FIELD: Final = Text("Name of the key.")
 MANAGED_KEY_FIELDS: Final = dict.fromkeys(
     ("managed_key_id", "managed_key_name"), Ignored("Managed keys are not supported; see external_key_ref.")
 )
@@ -280,7 +280,7 @@ PATHS = (
     *KEYS.paths(
         "keys/{name}",
         fields={
-            "name": _NAME,
+            "name": _NAME_FIELD,
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES, common=True),
             "parameter_set": PARAMETER_SET_FIELD,
             "derived": Bool("Whether to enable key derivation, which requires a context in every operation."),
@@ -310,7 +310,7 @@ PATHS = (
     ),
     Path(
         "keys/{name}/soft-delete",
-        fields={"name": _NAME},
+        fields={"name": _NAME_FIELD},
         delete=soft_delete,
         help="Soft-delete a key, which makes it unusable until it is restored.",
         title="Soft-delete",
@@ -318,7 +318,7 @@ PATHS = (
     ),
     Path(
         "keys/{name}/soft-delete-restore",
-        fields={"name": _NAME},
+        fields={"name": _NAME_FIELD},
         update=restore_soft_deleted,
         help="Restore a soft-deleted key.",
         title="Restore",

@@ -62,7 +62,7 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     backup_info: BackupStamp | None = msgspec.field(name="backed_up", default=None)
     restore_info: BackupStamp | None = msgspec.field(name="restored", default=None)
     has_vault_type_name: bool = False
-    """True if the key was created as `ml-dsa`. A read then reports that type, or Terraform would replace the key."""
+    """True if the key was created as `ml-dsa`. Reads must report that type, or Terraform would replace the key."""
 
     @property
     def key_type(self) -> KeyType:
@@ -109,15 +109,15 @@ def require_not_soft_deleted(key: TransitKey) -> TransitKey:
 
 def select_encryption_version(key: TransitKey, requested_version: int) -> int:
     """Validate and return the requested encryption version; 0 means the latest. Raises BadRequest."""
-    return _select_write_version(key, requested_version, "encryption")
+    return _select_encryption_or_signing_version(key, requested_version, "encryption")
 
 
 def select_signing_version(key: TransitKey, requested_version: int) -> int:
     """Validate and return the requested signing version; 0 means the latest. Raises BadRequest."""
-    return _select_write_version(key, requested_version, "signing")
+    return _select_encryption_or_signing_version(key, requested_version, "signing")
 
 
-def _select_write_version(key: TransitKey, requested_version: int, purpose: str) -> int:
+def _select_encryption_or_signing_version(key: TransitKey, requested_version: int, purpose: str) -> int:
     if requested_version == 0:
         return key.latest_version
     if requested_version < 0:

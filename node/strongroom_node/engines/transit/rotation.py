@@ -26,7 +26,7 @@ _log = structlog.get_logger("transit")
 async def rotate_due_keys(engine: TransitEngine) -> float:
     """Rotate every key that is due. A key that fails to rotate does not block the others.
 
-    Return when the first key is due, in Unix seconds, which is in the past if one has failed.
+    Return the time of the next rotation in Unix seconds. That time is in the past if a rotation has failed.
     """
     now = engine.now()
     after = ""
@@ -50,7 +50,7 @@ async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
     stored = None
     try:
         if key is not None and key.compute_next_rotation() == due_at:
-            record.rotate_key(key, engine.now())  # check first: a key at the version limit is retried every minute
+            record.rotate_key(key, engine.now())  # a dry run: at the version limit, fail before generating a key
             stored = await engine.generate_material(key.key_type, key.key_size)
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)

@@ -315,7 +315,7 @@ _VERIFY_FIELDS: Final[dict[str, Field]] = {
     "cmac": Unsupported("CMAC keys are not supported; use an HMAC."),
     "mac_length": Ignored("CMAC keys are not supported."),
 }
-_ALGORITHM: Final = Text("Hash algorithm; overrides the one in the body.")
+_URL_ALGORITHM_FIELD: Final = Text("Hash algorithm; overrides the one in the body.")
 
 PATHS = (
     Path(
@@ -330,7 +330,7 @@ PATHS = (
     ),
     Path(
         "sign/{name}/{urlalgorithm}",
-        fields={**_SIGN_FIELDS, "urlalgorithm": _ALGORITHM},
+        fields={**_SIGN_FIELDS, "urlalgorithm": _URL_ALGORITHM_FIELD},
         update=sign,
         where=Where.ANY,
         response_fields=responses.SIGNATURE,
@@ -348,7 +348,7 @@ PATHS = (
     ),
     Path(
         "verify/{name}/{urlalgorithm}",
-        fields={**_VERIFY_FIELDS, "urlalgorithm": _ALGORITHM},
+        fields={**_VERIFY_FIELDS, "urlalgorithm": _URL_ALGORITHM_FIELD},
         update=verify,
         where=Where.ANY,
         response_fields=responses.VERIFICATION,

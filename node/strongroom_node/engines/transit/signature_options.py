@@ -23,13 +23,16 @@ HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
 HASH_DEFAULT: Final = "sha2-256"
 NO_HASH: Final = "none"
 MU_HASH: Final = "mldsa-mu"
-"""The input is ML-DSA's message representative, so that a large message need not be sent (FIPS 204, section 6.2)."""
+"""The `hash_algorithm` for an input that is ML-DSA's message representative, mu (FIPS 204, section 6.2).
+
+A client computes mu itself, so that it need not send a large message.
+"""
 MU_REQUIREMENTS_ERROR: Final = f"hash_algorithm={MU_HASH} requires prehashed=true and a ML-DSA compatible key"
 
 SALT_AUTO: Final = 0
-"""Sign with the longest salt, verify with any."""
+"""The PSS salt length that signs with the longest possible salt, and verifies with a salt of any length."""
 SALT_HASH: Final = -1
-"""A salt as long as the hash. Both constants have Go's values, which callers also send as numbers."""
+"""The PSS salt length that equals the hash length. Callers also send 0 and -1, which are Go's values, as numbers."""
 
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,9}")
 

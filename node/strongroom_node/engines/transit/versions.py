@@ -43,7 +43,7 @@ def generate_material(key_type: KeyType, key_size: int) -> VersionRecord:
         case KeyFamily.HMAC:
             return build_symmetric_record(key_type, random_bytes(key_size))
         case KeyFamily.ED25519:
-            return build_record_from_ed25519(ed25519.Ed25519PrivateKey.generate())
+            return build_ed25519_record_with_hmac_key(ed25519.Ed25519PrivateKey.generate())
         case KeyFamily.ECDSA:
             if key_type.curve is None:
                 raise ValueError(f"{key_type.name} has no curve")
@@ -62,7 +62,7 @@ def build_symmetric_record(key_type: KeyType, secret: bytes) -> VersionRecord:
     return VersionRecord(type=key_type.name, secret=secret, hmac_key=hmac_key)
 
 
-def build_record_from_ed25519(private: ed25519.Ed25519PrivateKey) -> VersionRecord:
+def build_ed25519_record_with_hmac_key(private: ed25519.Ed25519PrivateKey) -> VersionRecord:
     """Build the version record for an Ed25519 key, with a new HMAC key."""
     return build_ed25519_record(private, random_bytes(HMAC_KEY_BYTES))
 

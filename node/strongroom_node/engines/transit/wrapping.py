@@ -40,15 +40,15 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 WRAPPING_KEY: Final = "wrapping-key"
 WRAPPING_KEY_TYPE: Final = KEY_TYPES["rsa-4096"]
-EPHEMERAL_BYTES: Final = 32
+EPHEMERAL_KEY_BYTES: Final = 32
 WRAPPED_BYTES_MAX: Final = 16 << 10
 """Maximum size of a wrapped key. An RSA-4096 key in PKCS#8 is 2.4 KiB."""
 
-PUBLIC_TEXT_BYTES_MAX: Final = 8192
+PUBLIC_KEY_PEM_BYTES_MAX: Final = 8192
 """Maximum size of a PEM public key. An ML-DSA-87 public key is 3.6 KiB."""
 
 RSA_EXPONENT_MAX: Final = (1 << 31) - 1
-"""Go's limit. With an exponent as long as the modulus, verifying would cost as much as signing."""
+"""Maximum public exponent, as in Go. One as long as the modulus makes verifying as slow as signing."""
 
 _OAEP_HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
     "SHA1": hashes.SHA1(),  # noqa: S303  -- some HSMs support nothing else, and SHA-1 is sufficient for OAEP
@@ -74,7 +74,7 @@ def build_oaep_padding(algorithm: hashes.HashAlgorithm) -> padding.OAEP:
 
 def wrap_key(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Wrap a key for the holder of an RSA private key."""
-    ephemeral = random_bytes(EPHEMERAL_BYTES)
+    ephemeral = random_bytes(EPHEMERAL_KEY_BYTES)
     return target.encrypt(ephemeral, build_oaep_padding(algorithm)) + keywrap.aes_key_wrap_with_padding(
         ephemeral, secret
     )
@@ -93,7 +93,7 @@ def unwrap_key(wrapping_key: RSAVersion, blob: bytes, algorithm: hashes.HashAlgo
         raise BadRequest(
             "failed to decrypt the ephemeral key: the wrong wrapping key or hash_function was used"
         ) from None
-    if len(ephemeral) != EPHEMERAL_BYTES:
+    if len(ephemeral) != EPHEMERAL_KEY_BYTES:
         raise BadRequest("expected ephemeral AES key to be 256-bit")
     try:
         return keywrap.aes_key_unwrap_with_padding(ephemeral, blob[size:])
@@ -138,7 +138,7 @@ def parse_key_material(key_type: KeyType, secret: bytes) -> VersionRecord:
         raise BadRequest("error importing key: error parsing asymmetric key: not an unencrypted PKCS#8 key") from None
     check_key_type(key_type, private.public_key())
     if isinstance(private, ed25519.Ed25519PrivateKey):
-        return versions.build_record_from_ed25519(private)
+        return versions.build_ed25519_record_with_hmac_key(private)
     try:
         validate_private_key(private)
     except ValueError as error:
@@ -150,8 +150,8 @@ def parse_public_key(key_type: KeyType, text: str) -> VersionRecord:
     """Build a public-only version record from a PEM public key. Raises BadRequest."""
     if not key_type.signs:
         raise BadRequest("provided type does not support public_key import")
-    if len(text) > PUBLIC_TEXT_BYTES_MAX:
-        raise BadRequest(f"the public key is larger than {PUBLIC_TEXT_BYTES_MAX} bytes")
+    if len(text) > PUBLIC_KEY_PEM_BYTES_MAX:
+        raise BadRequest(f"the public key is larger than {PUBLIC_KEY_PEM_BYTES_MAX} bytes")
     try:
         public = load_public_key(text)
     except PARSE_ERRORS:

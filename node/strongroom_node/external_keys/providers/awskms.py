@@ -71,23 +71,23 @@ class AWSKeyClient:
         if isinstance(signing_input.public_key, ed25519.Ed25519PublicKey):
             algorithm = "ED25519_SHA_512"
             message = signing_input.message or b""
-            kind = "RAW"
+            message_type = "RAW"
         else:
             padding = "RSASSA_PKCS1_V1_5" if signing_input.pss_salt_bytes is None else "RSASSA_PSS"
             algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_cloud_hash_bits()}"
             message = signing_input.digest
-            kind = "DIGEST"
-        parameters = {"Message": encode_base64(message), "MessageType": kind, "SigningAlgorithm": algorithm}
+            message_type = "DIGEST"
+        parameters = {"Message": encode_base64(message), "MessageType": message_type, "SigningAlgorithm": algorithm}
         return _decode_field(await self._call("Sign", key, **parameters), "Signature")
 
     async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt, with the associated data as the encryption context."""
-        parameters = {"Plaintext": encode_base64(plaintext), **_build_context(associated_data)}
+        parameters = {"Plaintext": encode_base64(plaintext), **_build_encryption_context(associated_data)}
         return _decode_field(await self._call("Encrypt", key, **parameters), "CiphertextBlob")
 
     async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
-        """Decrypt. The call names the key, or KMS would use any key that the ciphertext names, even the seal's."""
-        parameters = {"CiphertextBlob": encode_base64(ciphertext), **_build_context(associated_data)}
+        """Decrypt. Without the key ID in the call, KMS would use any key that the ciphertext names, even the seal's."""
+        parameters = {"CiphertextBlob": encode_base64(ciphertext), **_build_encryption_context(associated_data)}
         return _decode_field(await self._call("Decrypt", key, **parameters), "Plaintext")
 
     async def close(self) -> None:
@@ -114,7 +114,7 @@ class AWSKeyClient:
             raise SystemRejected(*error.messages) from None
 
 
-def _build_context(associated_data: bytes) -> dict[str, object]:
+def _build_encryption_context(associated_data: bytes) -> dict[str, object]:
     return {"EncryptionContext": {"associated_data": encode_base64(associated_data)}} if associated_data else {}
 
 

@@ -67,18 +67,18 @@ class AzureKeyClient:
         """Sign the digest."""
         family = "ES" if not signing_input.is_rsa else "RS" if signing_input.pss_salt_bytes is None else "PS"
         algorithm = f"{family}{signing_input.require_cloud_hash_bits()}"
-        signature = await self._use_key(key, "sign", algorithm, signing_input.digest)
+        signature = await self._call_key_operation(key, "sign", algorithm, signing_input.digest)
         return signature if signing_input.is_rsa else encode_ecdsa_signature(signature)
 
     async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt with RSA-OAEP-256."""
         _reject_associated_data(associated_data)
-        return await self._use_key(key, "encrypt", ALGORITHM, plaintext)
+        return await self._call_key_operation(key, "encrypt", ALGORITHM, plaintext)
 
     async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
         """Decrypt with RSA-OAEP-256."""
         _reject_associated_data(associated_data)
-        return await self._use_key(key, "decrypt", ALGORITHM, ciphertext)
+        return await self._call_key_operation(key, "decrypt", ALGORITHM, ciphertext)
 
     async def close(self) -> None:
         """Close the connections."""
@@ -87,7 +87,7 @@ class AzureKeyClient:
     def _build_url(self, key: Settings) -> str:
         return f"{self._url}/keys/{quote_segment(key['key_name'])}/{quote_segment(key['version'])}"
 
-    async def _use_key(self, key: Settings, verb: str, algorithm: str, value: bytes) -> bytes:
+    async def _call_key_operation(self, key: Settings, verb: str, algorithm: str, value: bytes) -> bytes:
         url = f"{self._build_url(key)}/{verb}"
         body = {"alg": algorithm, "value": encode_base64url(value)}
         response = await self._client.call_key_vault("POST", url, operation=verb, json=body, is_idempotent=True)

@@ -53,18 +53,20 @@ class CloudKMSKeyClient:
             body: dict[str, Any] = {"data": encode_base64(signing_input.message or b"")}
         else:
             body = {"digest": {f"sha{signing_input.require_cloud_hash_bits()}": encode_base64(signing_input.digest)}}
-        return _decode_checked(await self._post(self._build_version_url(key), "asymmetricSign", body), "signature")
+        return _decode_and_verify_crc(
+            await self._post(self._build_version_url(key), "asymmetricSign", body), "signature"
+        )
 
     async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt with the configured version."""
         body = _encode_body("plaintext", plaintext, associated_data)
-        return _decode_checked(await self._post(self._build_version_url(key), "encrypt", body), "ciphertext")
+        return _decode_and_verify_crc(await self._post(self._build_version_url(key), "encrypt", body), "ciphertext")
 
     async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
         """Decrypt with the version that the ciphertext names."""
         body = _encode_body("ciphertext", ciphertext, associated_data)
         url = build_api_url(self._ring_url, "cryptoKeys", key["crypto_key"])
-        return _decode_checked(await self._post(url, "decrypt", body), "plaintext")
+        return _decode_and_verify_crc(await self._post(url, "decrypt", body), "plaintext")
 
     async def close(self) -> None:
         """Close the connections."""
@@ -83,7 +85,7 @@ def _encode_body(name: str, content: bytes, associated_data: bytes) -> dict[str,
     return encode_checked(name, content) | encode_checked("additionalAuthenticatedData", associated_data)
 
 
-def _decode_checked(response: dict[str, Any], name: str) -> bytes:
+def _decode_and_verify_crc(response: dict[str, Any], name: str) -> bytes:
     try:
         content = decode_base64(str(response.get(name, "")))
     except ValueError:

@@ -34,7 +34,10 @@ T = TypeVar("T")
 _NONCE_BYTES: Final = 12
 _TAG_BYTES: Final = 16
 _INPUT_ERRORS: Final = (*MECHANISM_ERRORS, *DECRYPTION_ERRORS, pkcs11.FunctionRejected, pkcs11.KeySizeRange)
-"""These include general errors, which a caller can cause. If the HSM has really failed, the next login shows it."""
+"""The errors that are attributed to the caller's input.
+
+They include general errors, which a caller can cause. If the HSM has really failed, the next login shows the failure.
+"""
 _INVALID_CIPHERTEXT: Final = "the ciphertext was not encrypted with this key, or was modified"
 _DIGEST_INFO_PREFIXES: Final = {
     "sha1": "3021300906052b0e03021a05000414",
@@ -43,7 +46,7 @@ _DIGEST_INFO_PREFIXES: Final = {
     "sha384": "3041300d060960864801650304020205000430",
     "sha512": "3051300d060960864801650304020305000440",
 }
-"""RFC 8017, section 9.2. CKM_RSA_PKCS only pads its input."""
+"""The DER prefix of each hash's DigestInfo (RFC 8017, section 9.2). CKM_RSA_PKCS only pads, and does not add it."""
 
 
 class PKCS11KeyClient:

@@ -22,7 +22,7 @@ from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealRefused
 
 RESPONSE_BYTES_MAX: Final = 2 << 20
-"""Holds the base64 of a plaintext of 1 MiB, and the description of a key with hundreds of versions."""
+"""Maximum response size. It suffices for a 1 MiB plaintext in base64, or a key with hundreds of versions."""
 
 _RAW_KEY_TYPES: Final[dict[str, Callable[[bytes], ExternalPublicKey]]] = {
     "ed25519": ed25519.Ed25519PublicKey.from_public_bytes,
@@ -85,7 +85,7 @@ class TransitKeyClient:
             raise UpstreamFailed(_INVALID_RESPONSE) from None
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
-        """Sign the digest, or the message if the key needs it or has `disable_prehashing`."""
+        """Sign the digest, or the whole message if the key type requires that or `disable_prehashing` is set."""
         is_prehashed = signing_input.hash is not None and not key["disable_prehashing"]
         data = signing_input.digest if is_prehashed else signing_input.message
         if data is None:

@@ -27,7 +27,7 @@ from strongroom_storage.seal.shares import SharePlan
 
 _log = structlog.get_logger("core.ha")
 
-TEXT_CHARACTERS_MAX: Final = 4096
+BASE64_CHARACTERS_MAX: Final = 4096
 """Limit on a base64 challenge or response. Both are far smaller."""
 
 
@@ -154,7 +154,7 @@ def _add_candidate(members: Members, candidate: JoinCandidate) -> Members:
 def _remove_predecessor(members: Members, candidate: JoinCandidate, peers: list[PeerStatus]) -> Members:
     """Return the members without the old node of the candidate's ID.
 
-    Raises JoinRejected if that is no longer allowed.
+    Raises JoinRejected if the candidate is no longer admissible.
     """
     require_admissible(members, candidate, peers)
     return members.without(candidate.node_id)
@@ -163,6 +163,6 @@ def _remove_predecessor(members: Members, candidate: JoinCandidate, peers: list[
 def _decode_base64(text: str) -> bytes:
     """Decode a base64 value. Raises BadRequest."""
     try:
-        return base64.b64decode(text[:TEXT_CHARACTERS_MAX], validate=True)
+        return base64.b64decode(text[:BASE64_CHARACTERS_MAX], validate=True)
     except (binascii.Error, ValueError) as error:
         raise BadRequest("challenge and answer must be base64") from error

@@ -17,7 +17,7 @@ class NodeState(StrEnum):
 
     EMPTY = "empty"
     CLAIMED = "claimed"
-    """The node may be initializing. Its storage is in this state if its log names no other member, and has no keys."""
+    """The node may be initializing. Storage is in this state if it has no keys, and its log names no other member."""
     MEMBER = "member"
     """The node has a cluster's data, or is receiving it."""
 
@@ -65,7 +65,7 @@ class FounderElection:
         claim_incarnations, self._claim_incarnations = self._claim_incarnations, None
         if storage_state is NodeState.MEMBER:
             return ElectionDecision(reason="this node has started to join a cluster")
-        if reason := _find_missing_report(survey):
+        if reason := _find_possible_existing_cluster(survey):
             return ElectionDecision(reason=reason)
         reports = {address: report for address, report in survey.items() if isinstance(report, NodeReport)}
         others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
@@ -76,7 +76,7 @@ class FounderElection:
         return ElectionDecision(is_founder=claim_incarnations == self._claim_incarnations)
 
     def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
-        """Return why these may not be all of the cluster's nodes, or ""."""
+        """Return why the surveyed nodes may not be all of the cluster's nodes, or ""."""
         # A load balancer may route each node to itself, and may be their common api_addr, so it cannot be detected.
         if len(reports) == 1:
             return (
@@ -97,7 +97,7 @@ class FounderElection:
         return ""
 
     def _find_preceding_node(self, storage_state: NodeState, others: list[NodeReport]) -> str:
-        """Return which other node goes first, or "". A node whose log has entries continues, whatever its ID."""
+        """Return why another node takes precedence, or "". A node whose log has entries continues, whatever its ID."""
         for report in others:
             if report.state is not NodeState.EMPTY:
                 return f"node {report.node_id} is initializing the cluster"
@@ -115,7 +115,7 @@ def find_member(survey: Survey) -> str | None:
     return None
 
 
-def _find_missing_report(survey: Survey) -> str:
+def _find_possible_existing_cluster(survey: Survey) -> str:
     if (address := find_member(survey)) is not None:
         return f"{address} belongs to a cluster, which this node will join when it has an unsealed, active node"
     failures = [f"{address}: {report}" for address, report in survey.items() if isinstance(report, str)]

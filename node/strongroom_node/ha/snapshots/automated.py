@@ -75,7 +75,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
 
     The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished. `passed_at`
-    is when a snapshot last passed.
+    is when a snapshot last passed verification.
     """
 
     errors: int = 0
@@ -144,15 +144,15 @@ class AutoSnapshots:
         now: Callable[[], float],
     ) -> None:
         self._schedules = barrier.view("core/raft/snapshot-auto/")
-        self._outcomes = barrier.view("core/raft/snapshot-status/")
+        self._statuses = barrier.view("core/raft/snapshot-status/")
         self._snapshots = snapshots
         self._verifier = verifier
         self._directories = directories
         self._observer = observer
         self._now = now
-        self._worker = IOThread("auto-snapshot")
+        self._io_thread = IOThread("auto-snapshot")
         self._attempts: dict[str, SnapshotAttempt] = {}
-        self._unwritten: dict[str, ScheduleStatus] = {}  # outcomes not persisted, as on a full disk
+        self._unwritten_statuses: dict[str, ScheduleStatus] = {}  # not committed, as on a full disk
         self._changed = asyncio.Event()
         self.usage: dict[str, tuple[int, int]] = {}
         """Each schedule's file count and total bytes on this node, as of its last snapshot."""
@@ -169,8 +169,8 @@ class AutoSnapshots:
 
     def get_status(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
-        stored_status = self._outcomes.get_checked(name, _decode_outcome) or ScheduleStatus()
-        unwritten_status = self._unwritten.get(name)
+        stored_status = self._statuses.get_checked(name, _decode_status) or ScheduleStatus()
+        unwritten_status = self._unwritten_statuses.get(name)
         return (
             unwritten_status
             if unwritten_status is not None
@@ -210,8 +210,8 @@ class AutoSnapshots:
             return
         with self._schedules.transaction() as tx:
             tx.delete(name)
-            tx.at(self._outcomes).delete(name)
-        self._unwritten.pop(name, None)
+            tx.at(self._statuses).delete(name)
+        self._unwritten_statuses.pop(name, None)
         await tx.commit()
         self.usage.pop(name, None)
 
@@ -240,8 +240,8 @@ class AutoSnapshots:
                     await self._changed.wait()
 
     def close(self) -> None:
-        """Stop the worker thread."""
-        self._worker.close()
+        """Stop the I/O thread."""
+        self._io_thread.close()
 
     def _iter_schedules(self) -> Iterator[tuple[str, SnapshotSchedule]]:
         for name in self.list_names():
@@ -268,14 +268,14 @@ class AutoSnapshots:
                 attempted_at=started_at,
                 error=reason[:_ERROR_CHARACTERS_MAX],
             )
-            await self._record_outcome(name, failed)
+            await self._store_status(name, failed)
             return
         finally:
             self._attempts.pop(name, None)
         _log.info("automatic snapshot saved", schedule=name, path=str(path), bytes=size)
         self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, size)
         await self._rotate(name, schedule)
-        await self._record_outcome(
+        await self._store_status(
             name,
             ScheduleStatus(
                 attempted_at=started_at,
@@ -292,10 +292,10 @@ class AutoSnapshots:
         if schedule is None:
             return
         try:
-            with await self._worker.run(
+            with await self._io_thread.run(
                 SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
             ) as directory:
-                file = await self._worker.run(directory.open_snapshot, status.url.rpartition("/")[2])
+                file = await self._io_thread.run(directory.open_snapshot, status.url.rpartition("/")[2])
             with file:
                 verdict = await self._verifier.verify_file(file.fileno())
         except (OSError, DirectoryNotAllowed) as error:
@@ -318,31 +318,31 @@ class AutoSnapshots:
             verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
             passed_at=now if verdict.result == GOOD else status.passed_at,
         )
-        await self._record_outcome(name, verified)
+        await self._store_status(name, verified)
 
-    async def _record_outcome(self, name: str, outcome: ScheduleStatus) -> None:
-        with self._outcomes.transaction() as tx:
+    async def _store_status(self, name: str, outcome: ScheduleStatus) -> None:
+        with self._statuses.transaction() as tx:
             if tx.at(self._schedules).get(name) is None:
                 return
             tx.put(name, msgpack.encode(outcome))
-        self._unwritten[name] = outcome
+        self._unwritten_statuses[name] = outcome
         try:
             await tx.commit()
-        except StorageError as error:  # the outcome stays in memory, or it would be due again immediately
+        except StorageError as error:  # the status stays in memory, or the snapshot would be due again at once
             _log.warning("cannot store the result of an automatic snapshot", schedule=name, reason=str(error))
         else:
-            del self._unwritten[name]
+            del self._unwritten_statuses[name]
 
     async def _save(self, name: str, schedule: SnapshotSchedule, started_at: float) -> tuple[Path, int]:
         """Write one snapshot file atomically and return its path and size."""
-        with await self._worker.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
-            for leftover in await self._worker.run(
+        with await self._io_thread.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
+            for leftover in await self._io_thread.run(
                 directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
             ):
-                await self._worker.run(directory.delete, leftover.name)  # left by an interrupted save
+                await self._io_thread.run(directory.delete, leftover.name)  # left by an interrupted save
             existing_bytes = sum(
                 stored.size
-                for stored in await self._worker.run(
+                for stored in await self._io_thread.run(
                     directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
                 )
             )
@@ -354,11 +354,11 @@ class AutoSnapshots:
                 self._attempts[name] = SnapshotAttempt(started_at, f"file://{directory.path / final_name}")
                 temporary_name = final_name + INCOMPLETE
                 try:
-                    await self._worker.run(directory.create, temporary_name)
+                    await self._io_thread.run(directory.create, temporary_name)
                     await self._write(first_chunk, directory, schedule, existing_bytes)
                     async for chunk in chunks:
                         await self._write(chunk, directory, schedule, existing_bytes + chunks.size)
-                    await self._worker.run(directory.finish, temporary_name, final_name)
+                    await self._io_thread.run(directory.finish, temporary_name, final_name)
                 except FileExistsError:
                     raise  # not our file, so do not delete it
                 except BaseException:
@@ -375,21 +375,21 @@ class AutoSnapshots:
             raise OSError(f"the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
         if directory.free_bytes() < SPARE_BYTES:
             raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {directory.path}")
-        await self._worker.run(directory.write, data)
+        await self._io_thread.run(directory.write, data)
 
     async def _rotate(self, name: str, schedule: SnapshotSchedule) -> None:
         """Delete the oldest snapshots in excess of `retain`."""
         timer_start = time.monotonic()
         try:
-            with await self._worker.run(
+            with await self._io_thread.run(
                 SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
             ) as directory:
-                stored: list[SnapshotFile] = await self._worker.run(
+                stored: list[SnapshotFile] = await self._io_thread.run(
                     directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
                 )
                 retained = stored[-schedule.retain :]
                 for snapshot in stored[: -schedule.retain]:
-                    await self._worker.run(directory.delete, snapshot.name)
+                    await self._io_thread.run(directory.delete, snapshot.name)
                     _log.info("old automatic snapshot deleted", schedule=name, path=str(directory.path / snapshot.name))
         except (OSError, DirectoryNotAllowed) as error:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
@@ -408,5 +408,5 @@ def _decode_schedule(packed: bytes) -> SnapshotSchedule:
     return msgpack.decode(packed, type=SnapshotSchedule)
 
 
-def _decode_outcome(packed: bytes) -> ScheduleStatus:
+def _decode_status(packed: bytes) -> ScheduleStatus:
     return msgpack.decode(packed, type=ScheduleStatus)

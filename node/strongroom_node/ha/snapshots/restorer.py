@@ -35,7 +35,7 @@ _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 
 _PREFIX: Final = "core/raft/"
 _NODES: Final = "nodes/"
-_PRESERVED: Final = ("authorities",)
+_PRESERVED_RECORDS: Final = ("authorities",)
 _NODES_MAX: Final = 1024
 
 
@@ -100,7 +100,7 @@ class SnapshotRestorer:
         self._membership = membership
         self._seal_info = seal_info
         self._active_address = active_address
-        self._worker = IOThread("restore")
+        self._io_thread = IOThread("restore")
         self._restore_task: asyncio.Future[None] | None = None
         self._is_busy = False
         self._is_stopping = False
@@ -135,7 +135,7 @@ class SnapshotRestorer:
             self._restore_task = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
             self._restore_task.add_done_callback(self._on_restore_done)
         except BaseException:
-            await self._worker.run(_remove_file, file)
+            await self._io_thread.run(_remove_file, file)
             self._is_busy = False
             raise
         await asyncio.shield(self._restore_task)
@@ -153,8 +153,8 @@ class SnapshotRestorer:
         self._is_busy = True
         draft: StageDraft | None = None
         try:
-            draft = await self._worker.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
-            await fill(draft, await self._reserve_index(), self._worker)
+            draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
+            await fill(draft, await self._reserve_index(), self._io_thread)
         except BaseException:
             await self._end_installation(draft, on_done)
             raise
@@ -174,7 +174,7 @@ class SnapshotRestorer:
         on_done()
         try:
             if draft is not None:
-                await self._worker.run(draft.discard)
+                await self._io_thread.run(draft.discard)
         finally:
             self._is_busy = False
 
@@ -187,8 +187,8 @@ class SnapshotRestorer:
         self._is_stopping = False
 
     def close(self) -> None:
-        """Stop the worker thread."""
-        self._worker.close()
+        """Stop the I/O thread."""
+        self._io_thread.close()
 
     def require_active(self) -> None:
         """Raise RedirectToActive or Unavailable on a standby: an upload cannot be forwarded."""
@@ -225,7 +225,7 @@ class SnapshotRestorer:
                     limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
                 if size > limit:
                     raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
-                await self._worker.run(_write_all, descriptor, data)
+                await self._io_thread.run(_write_all, descriptor, data)
         except OSError as error:
             raise Unavailable(f"the snapshot cannot be stored: {error.strerror}; nothing was changed") from error
         finally:
@@ -239,7 +239,7 @@ class SnapshotRestorer:
         self._membership.is_frozen = self.is_replacing = True
         try:
             self._require_primary_site()
-            draft = await self._worker.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
+            draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
             unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
             index = await self._target.restore(draft)
             _log.warning(
@@ -266,8 +266,8 @@ class SnapshotRestorer:
         finally:
             self._membership.is_frozen = self.is_replacing = False
             if draft is not None:
-                await self._worker.run(draft.discard)
-            await self._worker.run(_remove_file, file)
+                await self._io_thread.run(draft.discard)
+            await self._io_thread.run(_remove_file, file)
             self._is_busy = False
 
     def _require_primary_site(self) -> None:
@@ -285,7 +285,7 @@ class SnapshotRestorer:
             seal_records.update((key, get(key)) for key in self._seal_info.seal_record_keys)
 
         restore_context = self._collect_preserved_state(await self._reserve_index())
-        unpacked = await self._worker.run(
+        unpacked = await self._io_thread.run(
             lambda: unpack_archive(
                 file, draft, restore_context, validate, is_forced=is_forced, is_stopping=lambda: self._is_stopping
             )
@@ -306,7 +306,7 @@ class SnapshotRestorer:
         """Collect the current state that survives the restore: the node records, the CAs, and the site's links."""
         barrier = self._store.barrier
         view = barrier.view(_PREFIX)
-        names = [*_PRESERVED, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
+        names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
         for path in (SITE_STATE_KEY.decode(), *site_paths):

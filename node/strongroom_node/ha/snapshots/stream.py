@@ -19,7 +19,7 @@ from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("core.snapshot")
 
-SAVES_MAX: Final = 2
+CONCURRENT_SNAPSHOTS_MAX: Final = 2
 """Limit on concurrent snapshots. Each has its own thread and pins a view of the store, whose pages cannot be reused."""
 
 
@@ -40,7 +40,7 @@ class SnapshotStreamer:
         self._store = store
         self._origin = origin
         self._now = now
-        self._executor = ThreadPoolExecutor(SAVES_MAX, thread_name_prefix="snapshot")
+        self._executor = ThreadPoolExecutor(CONCURRENT_SNAPSHOTS_MAX, thread_name_prefix="snapshot")
         self._open_streams: set[ArchiveStream] = set()
 
     def open_stream(self) -> "ArchiveStream":
@@ -50,8 +50,8 @@ class SnapshotStreamer:
 
     def require_capacity(self) -> None:
         """Raise Unavailable if too many snapshots are in progress."""
-        if len(self._open_streams) >= SAVES_MAX:
-            raise Unavailable(f"{SAVES_MAX} snapshots are already being saved; try again later")
+        if len(self._open_streams) >= CONCURRENT_SNAPSHOTS_MAX:
+            raise Unavailable(f"{CONCURRENT_SNAPSHOTS_MAX} snapshots are already being saved; try again later")
 
     def stop(self) -> None:
         """Abort the snapshots in progress, because the node is being sealed."""

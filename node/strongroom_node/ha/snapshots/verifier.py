@@ -2,7 +2,7 @@
 
 The process gets the archive as its standard input, and exchanges JSON lines with the node over a socket pair. It sends
 the snapshot's wrapped root key, receives the unwrapped key, and sends its verdict. It has no access to the seal, and
-the root key is never in an argument, a variable or a file.
+the root key is never in a command-line argument, an environment variable or a file.
 
 For `kv undo -from`, the process sends the decrypted records of one KV folder instead of checking all records.
 """
@@ -31,7 +31,7 @@ from strongroom_storage.errors import BarrierSealed, NotActive
 from strongroom_storage.seal.errors import SealError, UnwrapFailed
 
 TIMEOUT_SECONDS: Final = 3600.0
-"""Enough for a hundred million secrets."""
+"""Timeout for one verification, which is enough for a hundred million secrets."""
 
 _MESSAGE_BYTES_MAX: Final = 4 << 20  # the largest record, in base64
 # The node's environment may hold the seal's key or credentials, so only what the interpreter needs is passed on.
@@ -68,7 +68,7 @@ class ExportedPart(Struct, frozen=True, kw_only=True):
 
 
 class ExportRequest(NamedTuple):
-    """What to export, and the callback for each part. If it raises, the export stops with that error."""
+    """What to export, and the callback for each part. If the callback raises, the export stops with that error."""
 
     query: ExportQuery
     on_part: Callable[[ExportedPart], None]
@@ -206,7 +206,7 @@ class SnapshotVerifier:
 
 
 async def _send_upload(upload: Upload, sender: socket.socket) -> None:
-    """Pass the body on. After an early verdict, discard the rest: a client reads no response while it is sending."""
+    """Send the body to the verifier. After an early verdict, drain it: a client reads no response while sending."""
     sender.setblocking(False)
     loop, size = asyncio.get_running_loop(), 0
     async for data in upload:

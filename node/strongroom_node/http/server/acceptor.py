@@ -1,4 +1,4 @@
-"""Accept connections, read their PROXY header, and dispatch some of them to the node's other processes.
+"""Accept connections, read their PROXY headers, and dispatch some connections to the node's worker processes.
 
 The header is peeked at and then read exactly to its end, so a TLS handshake that arrived in the same packet stays in
 the socket for the next reader.
@@ -29,7 +29,7 @@ and the node stops if its journal cannot open a file.
 """
 
 _PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
-"""Two accept batches, so that a pending connection has had a chance to run before it is evicted."""
+"""Lower bound of the limit on pending connections: two accept batches, so that each can run before it is evicted."""
 _log = structlog.get_logger("http")
 
 ClientAddress = tuple[str, int]
@@ -49,7 +49,7 @@ class Acceptor:
         self._listener = listener
         self._sockets = server_sockets
         self._dispatch = dispatch
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._pending_tasks: dict[asyncio.Task[None], None] = {}
         """Pending connections, in order of arrival."""
         for server_socket in server_sockets:
             self._watch_socket(server_socket)
@@ -63,7 +63,7 @@ class Acceptor:
     @property
     def has_pending(self) -> bool:
         """Return whether any connection is pending."""
-        return bool(self._tasks)
+        return bool(self._pending_tasks)
 
     def close(self) -> None:
         """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
@@ -75,7 +75,7 @@ class Acceptor:
 
     def cancel_pending(self) -> None:
         """Cancel the connections that still await a PROXY header or a TLS handshake."""
-        for task in self._tasks:
+        for task in self._pending_tasks:
             task.cancel()
 
     def _watch_socket(self, server_socket: socket.socket) -> None:
@@ -117,16 +117,16 @@ class Acceptor:
         pending_max = max(
             self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
         )
-        if len(self._tasks) >= pending_max and self._listener.needs_handshake:
-            oldest_task = next(iter(self._tasks))
-            del self._tasks[oldest_task]
+        if len(self._pending_tasks) >= pending_max and self._listener.needs_handshake:
+            oldest_task = next(iter(self._pending_tasks))
+            del self._pending_tasks[oldest_task]
             oldest_task.cancel()
         task = self._listener.loop.create_task(self._run_or_close(client, peer, coroutine))
-        self._tasks[task] = None
+        self._pending_tasks[task] = None
         task.add_done_callback(self._on_pending_done)
 
     def _on_pending_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.pop(task, None)
+        self._pending_tasks.pop(task, None)
         self._listener.notify_if_drained()
 
     async def _run_or_close(
@@ -171,14 +171,14 @@ class Acceptor:
         client that stops halfway costs nothing.
         """
         loop = self._listener.loop
-        peeked_bytes = 0
+        peeked_length = 0
         while True:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked_bytes + 1)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked_length + 1)
             await _wait_until_readable(loop, client)
             data = client.recv(_PEEK_BYTES, socket.MSG_PEEK)
-            if len(data) <= peeked_bytes:
+            if len(data) <= peeked_length:
                 raise ProxyHeaderInvalid("the connection was closed")
-            peeked_bytes = len(data)
+            peeked_length = len(data)
             try:
                 header = parse_proxy_header(data)
             except NoProxyHeader:

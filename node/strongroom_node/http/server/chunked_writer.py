@@ -58,7 +58,7 @@ async def _write_chunks(
     *,
     should_close: bool,
 ) -> None:
-    """Write the chunks, requesting each only once the client has caught up, so that few are held in memory."""
+    """Write the chunks, fetching the next one only once the client has caught up, so that few are in memory."""
     chunked = head.supports_chunked
     framing = b"Transfer-Encoding: chunked\r\n\r\n" if chunked else b"\r\n"
     transport, loop = connection.transport, listener.loop

@@ -21,12 +21,12 @@ CHAIN_BYTES_MAX: Final = 32 << 10
 
 RSA_BITS_MAX: Final = 8192
 RSA_EXPONENT_MAX: Final = (1 << 31) - 1
-"""The same limits as Go's. A crafted key can make signature verification take 20 ms in an unauthenticated handshake."""
+"""Go's limits on RSA keys. A crafted key can make signature verification take 20 ms in an unauthenticated handshake."""
 
 _SET_SESSION_CACHE_MODE: Final = 44  # SSL_CTRL_SET_SESS_CACHE_MODE of openssl/ssl.h
 _SET_CERTIFICATES_BYTES_MAX: Final = 51  # SSL_CTRL_SET_MAX_CERT_LIST
 
-_Verify: Final = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
+_VerifyCallback: Final = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
 
 def _open_library() -> ctypes.CDLL | None:
@@ -36,7 +36,7 @@ def _open_library() -> ctypes.CDLL | None:
         return None
     library = ctypes.CDLL(file)
     try:
-        library.SSL_CTX_set_cert_verify_callback.argtypes = (ctypes.c_void_p, _Verify, ctypes.c_void_p)
+        library.SSL_CTX_set_cert_verify_callback.argtypes = (ctypes.c_void_p, _VerifyCallback, ctypes.c_void_p)
         library.SSL_CTX_ctrl.argtypes = (ctypes.c_void_p, ctypes.c_int, ctypes.c_long, ctypes.c_void_p)
         library.X509_STORE_CTX_get0_cert.argtypes = (ctypes.c_void_p,)
         library.X509_STORE_CTX_get0_cert.restype = ctypes.c_void_p
@@ -59,7 +59,7 @@ def _verify_certificate(store_context: int | None, _argument: int | None) -> int
     return int(has_cheap_public_key(der.raw))
 
 
-_verify_callback: Final = _Verify(_verify_certificate)
+_verify_callback: Final = _VerifyCallback(_verify_certificate)
 """OpenSSL holds this callback's address, so it must never be freed."""
 
 
@@ -77,7 +77,10 @@ def has_cheap_public_key(der: bytes) -> bool:
 
 
 def request_client_certificate(context: ssl.SSLContext) -> bool:
-    """Request an optional client certificate and accept any with a common key. Return False if this Python cannot."""
+    """Request an optional client certificate, and accept any whose key passes `has_cheap_public_key`.
+
+    Return False, and change nothing, if this Python's OpenSSL library is inaccessible.
+    """
     if _library is None:
         return False
     pointer = _get_openssl_context(context)
@@ -100,7 +103,7 @@ def disable_resumption(context: ssl.SSLContext) -> None:
 
 
 def _get_openssl_context(context: ssl.SSLContext) -> ctypes.c_void_p:
-    """Return the first field of CPython's object (PySSLContext in Modules/_ssl.c, in every version)."""
+    """Return the `SSL_CTX` pointer, which is the first field of CPython's PySSLContext (Modules/_ssl.c)."""
     return ctypes.c_void_p.from_address(id(context) + object.__basicsize__)
 
 

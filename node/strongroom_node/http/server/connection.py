@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.http.errors import INTERNAL_ERROR, TIMED_OUT, WireError, get_error_headers
+from strongroom_node.http.errors import INTERNAL_ERROR, TIMEOUT_MESSAGE, WireError, get_error_headers
 from strongroom_node.http.response import build_error_response, serialize_head, serialize_response
 from strongroom_node.http.server.chunked_writer import send_stream
 from strongroom_node.http.server.client_certificates import get_peer_certificates
@@ -25,7 +25,7 @@ _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may pipeline ahead of its responses before reading pauses."""
 
 _READ_AHEAD_BYTES_LOW: Final = _READ_AHEAD_BYTES_MAX >> 2
-"""Low watermark for resuming. Far below the limit, or each small response would cause another large read and copy."""
+"""Buffer size at which reading resumes. If it were near the limit, each small response would cause a large read."""
 
 _RESPONSES_PER_ITERATION: Final = 16
 """Number of synchronous responses before yielding to other connections."""
@@ -51,8 +51,8 @@ class HTTPConnection(asyncio.Protocol):
         "_upload",
         "certificates",
         "deadline",
-        "has_received_data",
         "has_received_eof",
+        "has_received_request",
         "last_active_at",
         "peer",
         "state",
@@ -81,7 +81,8 @@ class HTTPConnection(asyncio.Protocol):
         """When the listener times out this connection, in seconds of the loop's clock; 0 means never."""
         self.last_active_at = 0.0
         """When the connection was opened, or last had a request or a response."""
-        self.has_received_data = False
+        self.has_received_request = False
+        """Whether a complete request head has ever arrived on this connection."""
 
     # --- asyncio.Protocol ----------------------------------------------------------------------------
 
@@ -108,7 +109,7 @@ class HTTPConnection(asyncio.Protocol):
             self._upload.fail(WireError(400, "the connection was closed before the request was complete"))
         if self.write_pause is not None:
             self.write_pause.set()
-        self._release_waiting_work()
+        self._release_request_resources()
         if self._task is None:
             self._listener.unregister_connection(self)
 
@@ -132,12 +133,12 @@ class HTTPConnection(asyncio.Protocol):
         self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._resume_handle is None:
             self._upload.fail(WireError(400, _BODY_TRUNCATED_MESSAGE))
-        self._release_waiting_work()
+        self._release_request_resources()
         is_busy = self._task is not None or self._resume_handle is not None or self.write_pause is not None
         return is_busy and self.state is not states.LINGERING and self.transport.get_extra_info("sslcontext") is None
 
-    def _release_waiting_work(self) -> None:
-        """Release this request's queued login work and its watch slot, which are meant for connected clients.
+    def _release_request_resources(self) -> None:
+        """Cancel the request's queued login work and release its watch slot, because the client has disconnected.
 
         Without TLS, a close is indistinguishable from a half-close, so a client that half-closes loses them too.
         """
@@ -206,7 +207,7 @@ class HTTPConnection(asyncio.Protocol):
         self._reserved_bytes = self._listener.reserve_body_bytes(self._reserved_bytes, messages.body_bytes)
         if self.state is states.HEAD:
             self.state = states.BODY_EXPECTED[self.state]
-            self.has_received_data = True
+            self.has_received_request = True
             self._set_deadline(timeouts.body)
             if messages.awaits_continue:
                 self.transport.write(_CONTINUE_RESPONSE)
@@ -253,7 +254,7 @@ class HTTPConnection(asyncio.Protocol):
         listener, body = self._listener, self._messages.body
         self._messages.body = b""  # an idle connection must not retain its last body
         self.deadline = 0.0
-        self.has_received_data = True
+        self.has_received_request = True
         if body is None:
             transfer_rate = TransferRate(listener.loop.time(), listener.settings.timeouts.body)
             self._upload = IncomingUpload(head, transfer_rate, self._send_continue, self._update_flow_control)
@@ -349,7 +350,7 @@ class HTTPConnection(asyncio.Protocol):
         if task.cancelled():
             self._send(
                 None,
-                build_error_response(503, (TIMED_OUT,))
+                build_error_response(503, (TIMEOUT_MESSAGE,))
                 if task.cancelling()
                 else build_error_response(500, (INTERNAL_ERROR,)),
             )
@@ -364,7 +365,7 @@ class HTTPConnection(asyncio.Protocol):
                 self._handle_requests()
 
     def _release_body(self) -> None:
-        """Return the body's bytes to the listener's budget, which they count against until the request is handled."""
+        """Release the body's share of the listener's memory budget, which is reserved until the request is handled."""
         self._reserved_bytes = self._listener.reserve_body_bytes(self._reserved_bytes, 0)
 
     def flush(self) -> None:
@@ -412,7 +413,7 @@ class HTTPConnection(asyncio.Protocol):
     # --- limits --------------------------------------------------------------------------------------
 
     def _set_deadline(self, timeout_seconds: float, *, keep_earlier: bool = False) -> None:
-        """Set the deadline `timeout_seconds` from now; 0 means none. With `keep_earlier`, an earlier one stays."""
+        """Set the deadline `timeout_seconds` from now; 0 means none. `keep_earlier` forbids extending it."""
         now = self._listener.loop.time()
         deadline = now + timeout_seconds if timeout_seconds > 0 else 0.0
         if not keep_earlier:
@@ -423,7 +424,7 @@ class HTTPConnection(asyncio.Protocol):
     def handle_timeout(self) -> None:
         """Handle an expired deadline: cancel the in-flight request or close the connection."""
         if self._task is not None and self._task.done():
-            return  # finished in this loop iteration; the deadline belongs to what follows
+            return  # finished in this loop iteration; the deadline is no longer the request's
         self.deadline = 0.0
         if self._upload is not None:
             self._upload.fail(WireError(408, _READ_TIMEOUT_MESSAGE))

@@ -18,7 +18,7 @@ from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.server.responder import Responder
 from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, duplicate_socket
-from strongroom_node.http.server.tls import create_tls_context, load_certificates
+from strongroom_node.http.server.tls import create_tls_context, reload_certificates
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.static_headers import StaticHeaderCache
 from strongroom_node.http.wire import states
@@ -29,8 +29,8 @@ BODIES_BYTES_MAX: Final = 256 << 20
 _SMALL_BODY_BYTES: Final = 64 << 10
 """Bodies up to this size are accepted even when the budget is exhausted."""
 
-_UNUSED_CONNECTION_SECONDS: Final = 10.0
-"""A connection that was active this recently may be about to send another request, so it is not evicted."""
+_EVICTION_IDLE_SECONDS_MIN: Final = 10.0
+"""Idle time before a used connection may be evicted. Until then, its client may be about to send another request."""
 
 _EVICTION_BATCH_DIVISOR: Final = 64
 """At the connection limit, one in this many connections may be evicted at once."""
@@ -61,7 +61,7 @@ class Listener:
         self._servers: list[asyncio.Server] = []
         self._acceptor: Acceptor | None = None
         self._unix_socket: UnixSocket | None = None
-        self._sweeper: asyncio.TimerHandle | None = None
+        self._deadline_timer: asyncio.TimerHandle | None = None
         self._use_settings(settings)
 
     def apply_settings(self, settings: ListenerSettings) -> None:
@@ -112,12 +112,12 @@ class Listener:
                 self._servers.append(
                     await create_server(lambda: HTTPConnection(self), sock=server_socket, backlog=BACKLOG)
                 )
-        self._sweep_periodically()
+        self._check_deadlines_periodically()
 
     def start_without_socket(self) -> None:
         """Serve only connections passed to `adopt_connection`. Replaces `start`."""
         self._acceptor = Acceptor(self, ())
-        self._sweep_periodically()
+        self._check_deadlines_periodically()
 
     def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
@@ -135,13 +135,13 @@ class Listener:
     def reload_certificates(self) -> None:
         """Reload the certificates. If this raises TLSInvalid, the old ones stay in use."""
         if self.tls_context is not None and self.settings.tls is not None:
-            load_certificates(self.tls_context, self.settings.tls)
+            reload_certificates(self.tls_context, self.settings.tls)
 
     async def drain(self, timeout_seconds: float, idle_seconds: float = 0.0) -> None:
         """Stop accepting, wait for in-flight requests until the timeout, then cancel them and close all connections.
 
         Open and pending connections may send one more request within `idle_seconds`. Otherwise a client that has just
-        sent one could not know whether it was read. The response carries `Connection: close`.
+        sent a request could not know whether the node read it. The response carries `Connection: close`.
         """
         self.is_draining = True
         acceptor = self._stop_accepting()
@@ -156,8 +156,8 @@ class Listener:
             connection.cancel_request() if connection.is_busy else connection.transport.abort()
         await self._wait_until_empty(_CANCEL_TIMEOUT_SECONDS)
         acceptor.cancel_pending()
-        if self._sweeper is not None:
-            self._sweeper.cancel()
+        if self._deadline_timer is not None:
+            self._deadline_timer.cancel()
         if self._unix_socket is not None:
             self._unix_socket.remove()
 
@@ -197,14 +197,14 @@ class Listener:
         return True
 
     def _evict_idle(self, connections_max: int) -> bool:
-        """Evict a batch of idle connections, unused ones first. Finding a batch costs no more than finding one."""
-        idle_cutoff = self.loop.time() - _UNUSED_CONNECTION_SECONDS
+        """Evict a batch of idle connections, starting with those that never sent a request. One scan finds them all."""
+        idle_cutoff = self.loop.time() - _EVICTION_IDLE_SECONDS_MIN
         idle_connections = [
             connection
             for connection in self.connections
-            if not (connection.is_busy or (connection.has_received_data and connection.last_active_at > idle_cutoff))
+            if not (connection.is_busy or (connection.has_received_request and connection.last_active_at > idle_cutoff))
         ]
-        idle_connections.sort(key=lambda connection: (connection.has_received_data, connection.last_active_at))
+        idle_connections.sort(key=lambda connection: (connection.has_received_request, connection.last_active_at))
         for connection in idle_connections[: 1 + connections_max // _EVICTION_BATCH_DIVISOR]:
             self.connections.pop(connection, None)
             connection.transport.abort()
@@ -238,9 +238,9 @@ class Listener:
         for connection in [candidate for candidate in self.connections if 0 < candidate.deadline < now]:
             connection.handle_timeout()
 
-    def _sweep_periodically(self) -> None:
+    def _check_deadlines_periodically(self) -> None:
         self.expire_connections(self.loop.time())
-        self._sweeper = self.loop.call_later(self.settings.timeouts.sweep, self._sweep_periodically)
+        self._deadline_timer = self.loop.call_later(self.settings.timeouts.sweep, self._check_deadlines_periodically)
 
     def log_unsent_error(self, error: BaseException) -> None:
         """Log an error for which no response could be sent."""

@@ -1,6 +1,6 @@
 """Batch the writes of all responses that become ready in one event loop iteration.
 
-Each write wakes the reading process. If it shares the machine, it often runs before the next response is ready, and
+Each write wakes the client. A client on the same machine often runs before the next response is ready, and
 these context switches cost more than most responses do.
 """
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class _RelayEnd(asyncio.Protocol):
-    """One of the relay's two transports. It is read only as fast as the other one can be written."""
+    """The protocol for one end of a relay. It reads only as fast as the other end can write."""
 
     def __init__(self, transport: Any = None) -> None:
         self.transport = transport

@@ -65,8 +65,8 @@ class Responder(ABC):
             self.local_handlers["sys/in-flight-req"] = local.handle_in_flight
         if settings.rekey_disabled:
             self.local_handlers |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)
-        if settings.chroot_namespace:  # its clients are a tenant's, and these paths concern the whole node
-            self.local_handlers |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_outside_root)
+        if settings.chroot_namespace:  # the listener serves a tenant, and these paths concern the whole node
+            self.local_handlers |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_root_namespace_endpoint)
         if settings.replication_status_disabled:
             self.local_handlers |= dict.fromkeys(local.REPLICATION_STATUS_PATHS, local.reject_disabled_endpoint)
         if settings.generate_root_disabled:
@@ -154,13 +154,13 @@ class Responder(ABC):
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local status endpoint or an init, unseal or join request. `path` must be one of these.
 
-        `is_local` is false for a join request from another machine.
+        `is_local` describes the client, not the endpoint: it is false only for a join request from another machine.
         """
 
     def _call_core_in_namespace(
         self, request: Request, target: str, chroot: str
     ) -> Coroutine[Any, Any, EncodedResponse]:
-        """Handle a request below the listener's `chroot` namespace, if any, and echo the namespace that it names."""
+        """Handle a request below the listener's `chroot` namespace, if any, and echo the request's namespace header."""
         requested_namespace = request.namespace
         namespace_header = request.headers.get(NAMESPACE_HEADER, "")
         if chroot:

@@ -16,8 +16,8 @@ from strongroom_node.http.settings import ListenerSettings
 
 BACKLOG: Final = 1024
 _DEFAULT_SOCKET_MODE: Final = 0o600
-_PORT_ATTEMPTS: Final = 8
-"""An ephemeral port chosen for one address may be in use on the next."""
+_EPHEMERAL_PORT_ATTEMPTS: Final = 8
+"""Number of attempts to bind port 0. The ephemeral port chosen for one address may be in use on the next address."""
 
 
 def bind_tcp(host: str, port: int) -> list[socket.socket]:
@@ -33,7 +33,7 @@ def bind_tcp(host: str, port: int) -> list[socket.socket]:
         for bind_host in hosts
         for info in socket.getaddrinfo(bind_host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     ]
-    for _ in range(_PORT_ATTEMPTS - 1 if port == 0 else 0):
+    for _ in range(_EPHEMERAL_PORT_ATTEMPTS - 1 if port == 0 else 0):
         with contextlib.suppress(OSError):
             return _bind_addresses(addresses, port)
     return _bind_addresses(addresses, port)

@@ -97,7 +97,7 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
         disable_resumption(context)
 
 
-def load_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
+def reload_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     """Reload the certificate, key and client CA for new handshakes. Open connections are unaffected.
 
     `context` must come from `create_tls_context`. Raises TLSInvalid without changing anything.

@@ -1,4 +1,4 @@
-"""Serve a connection as a WebSocket on which only the server sends messages. Import it on first use."""
+"""Serve a connection as a WebSocket on which only the server sends messages. Import this module lazily."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -10,13 +10,13 @@ from wsproto.frame_protocol import CloseReason, Frame, FrameProtocol, Opcode, Pa
 from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_pong_frame
 
 STALL_SECONDS_MAX: Final = 30.0
-"""How long a client may read nothing while data waits. It then has as long again to read up to the close frame."""
+"""Timeout for a client that reads nothing while data is queued. It applies once more to flushing the close frame."""
 
 CLOSE_TIMEOUT_SECONDS: Final = 2.0
-"""How long to wait for the client's close frame. An earlier close could send a TCP reset, and lose the server's."""
+"""Timeout for the client's close frame. Closing earlier could cause a TCP reset that discards the server's frame."""
 
 FRAMES_PER_SECOND_MAX: Final = 32
-"""A client only responds to pings, and sends its own every few seconds."""
+"""Rate limit on a client's frames. A normal client sends only pongs, and a ping every few seconds."""
 
 CLOSE_CODE_TOO_SLOW: Final = 4408
 """The close code for a stalled client: 4000 plus the corresponding HTTP status."""
@@ -75,7 +75,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._write(encode_close_frame(code, reason))
         self._closing.set()
 
-    def _reject(self, code: int, reason: str) -> None:
+    def _close_and_discard_input(self, code: int, reason: str) -> None:
         self._decoder = None
         self._close(code, reason)
 
@@ -85,12 +85,14 @@ class WebSocketConnection(asyncio.Protocol):
             self._frame_count, self._counted_since = 0, now
         self._frame_count += 1
         if frame.opcode is Opcode.CLOSE:
-            self._reject(CloseReason.NORMAL_CLOSURE, "")
+            self._close_and_discard_input(CloseReason.NORMAL_CLOSURE, "")
             self._peer_closed.set()
         elif not frame.opcode.iscontrol():
-            self._reject(CloseReason.UNSUPPORTED_DATA, "this WebSocket accepts no messages")
+            self._close_and_discard_input(CloseReason.UNSUPPORTED_DATA, "this WebSocket accepts no messages")
         elif self._frame_count > FRAMES_PER_SECOND_MAX:
-            self._reject(CloseReason.POLICY_VIOLATION, f"more than {FRAMES_PER_SECOND_MAX} frames in a second")
+            self._close_and_discard_input(
+                CloseReason.POLICY_VIOLATION, f"more than {FRAMES_PER_SECOND_MAX} frames in a second"
+            )
         elif frame.opcode is Opcode.PING and isinstance(frame.payload, bytes | bytearray):
             self._write(encode_pong_frame(bytes(frame.payload)))
 
@@ -107,7 +109,7 @@ class WebSocketConnection(asyncio.Protocol):
                 if self._decoder is not decoder:
                     break
         except ParseFailed as error:
-            self._reject(error.code, f"malformed frame: {error}")
+            self._close_and_discard_input(error.code, f"malformed frame: {error}")
 
     def pause_writing(self) -> None:
         """Stop requesting frames from the stream."""

@@ -30,7 +30,7 @@ class SizedBodyParser:
 
     @property
     def size(self) -> int:
-        """Return the number of bytes received and not yet released."""
+        """Return the number of buffered body bytes."""
         return len(self._data)
 
     def feed(self, data: bytes, offset: int) -> int | None:
@@ -64,8 +64,8 @@ class ChunkedBodyParser:
         "_chunk_remaining",
         "_data",
         "_partial_line",
-        "_size",
         "_state",
+        "_total_bytes",
         "_trailer_bytes",
     )
 
@@ -73,7 +73,7 @@ class ChunkedBodyParser:
         self._bytes_max = bytes_max
         self._partial_line = b""
         self._data = bytearray()
-        self._size = 0
+        self._total_bytes = 0
         self._chunk_remaining = 0
         self._chunk_count = 0
         self._trailer_bytes = 0
@@ -81,7 +81,7 @@ class ChunkedBodyParser:
 
     @property
     def size(self) -> int:
-        """Return the number of bytes received and not yet released."""
+        """Return the number of buffered body bytes, without the chunk framing."""
         return len(self._data)
 
     def feed(self, data: bytes, offset: int) -> int | None:
@@ -141,11 +141,11 @@ class ChunkedBodyParser:
         if match is None:
             raise WireError(400, "malformed chunk")
         self._chunk_remaining = int(match[1], 16)
-        self._size += self._chunk_remaining
-        if self._size > self._bytes_max > 0:
+        self._total_bytes += self._chunk_remaining
+        if self._total_bytes > self._bytes_max > 0:
             raise WireError(413, BODY_TOO_LARGE)
         self._chunk_count += 1
-        if self._chunk_count > SMALL_CHUNKS_MAX + self._size // CHUNK_BYTES_MEAN_MIN:
+        if self._chunk_count > SMALL_CHUNKS_MAX + self._total_bytes // CHUNK_BYTES_MEAN_MIN:
             raise WireError(400, "chunks are too small")
         self._state = "data" if self._chunk_remaining else "trailer"
         return False

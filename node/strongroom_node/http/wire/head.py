@@ -1,4 +1,4 @@
-"""Parse a request's head (request line and headers) with llhttp, through httptools, behind our own framing.
+"""Parse a request's head (request line and headers) with llhttp, through httptools. Framing is done outside llhttp.
 
 llhttp does not support the methods LIST and SCAN, and a parser fed with a stream would decide by itself where messages
 begin. So the connection splits the stream and passes exactly the bytes up to the first empty line. The first word is
@@ -8,8 +8,8 @@ it as `GET`, for which it has no special cases. The rest of the head is unchange
 A body never reaches llhttp. Its length comes from the head that llhttp accepted. A parser that still expects a body is
 discarded with the message; a new one costs 0.2 us.
 
-Clients repeat the same headers in most requests. If only the request line differs and it is a simple one, the
-previously parsed headers are reused.
+Clients repeat the same headers in most requests. If only the request line differs and it matches
+`_SIMPLE_REQUEST_LINE`, the previously parsed headers are reused.
 """
 
 import re
@@ -39,7 +39,7 @@ _METHOD_START: Final = re.compile(rb"(?:\r\n)*+([A-Z]{1,%d} |[A-Z]{0,%d}\Z|\r\Z)
 """Empty lines, and then a method or the part of one that has arrived."""
 
 _LEGACY_WEBSOCKET_HEADER: Final = "Sec-WebSocket-Key1"
-"""A client that sends this header sends eight more bytes after the head, which no length accounts for."""
+"""The header of an obsolete WebSocket handshake. It is rejected, because eight undeclared bytes follow the head."""
 
 _SINGLE_VALUE_HEADERS: Final = frozenset(
     {
@@ -126,7 +126,7 @@ class HeadParser:
         self._cached_head: RequestHead | None = None
 
     def parse(self, data: bytes) -> RequestHead:
-        """Parse the head in `data`, which ends with its first empty line. Raises WireError (400, 405, 417, 505)."""
+        """Parse the head in `data`, which ends with its first empty line. Raises WireError."""
         cached_head, header_lines = self._cached_head, self._cached_header_lines
         if cached_head is not None and data.endswith(header_lines):
             request_line = _SIMPLE_REQUEST_LINE.fullmatch(data, 0, len(data) - len(header_lines))
@@ -260,7 +260,7 @@ def _is_utf8(data: bytes) -> bool:
     return True
 
 
-def _require_target(verb: bytes, target: str) -> None:
+def _validate_non_path_target(verb: bytes, target: str) -> None:
     """Raise WireError unless a non-path target is `*` for OPTIONS or has a valid host (RFC 9112, section 3.2)."""
     if target == "*" and verb == b"OPTIONS":
         return
@@ -305,7 +305,7 @@ def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_ma
     headers = _build_headers(callbacks.headers, headers_max)
     target = callbacks.target.decode()
     if not target.startswith("/"):
-        _require_target(verb, target)
+        _validate_non_path_target(verb, target)
         if (authority := _AUTHORITY.match(target)) is not None:
             target = target[authority.end() :]
     if not version.startswith("1."):

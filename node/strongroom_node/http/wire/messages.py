@@ -58,7 +58,7 @@ class MessageReader:
         return unconsumed_bytes
 
     def read_message(self, head_bytes_max: int, body_bytes_max: int) -> RequestHead | None:
-        """Return the next message's head once the message is complete or is an upload. Its body is in `body`.
+        """Return the next message's head once its body is in `self.body`, or immediately for an upload.
 
         Return None if more data is needed or, when `buffered_bytes` is nonzero, to yield to other connections. Raises
         WireError for a malformed or oversized message, after which the start of the next message is unknown.

@@ -6,8 +6,8 @@ Source: https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt
 from ipaddress import ip_address
 from typing import Final
 
-V1_START: Final = b"PROXY "
-V2_START: Final = b"\r\n\r\n\x00\r\nQUIT\n"
+V1_SIGNATURE: Final = b"PROXY "
+V2_SIGNATURE: Final = b"\r\n\r\n\x00\r\nQUIT\n"
 _V1_BYTES_MAX: Final = 107
 _V2_HEAD_BYTES: Final = 16
 _V2_BODY_BYTES_MAX: Final = 4096
@@ -29,9 +29,9 @@ def parse_proxy_header(data: bytes) -> tuple[tuple[str, int] | None, int] | None
     The address is None if the header names no client, as on a proxy's own connection. Raises NoProxyHeader if the bytes
     cannot be the start of a header, and ProxyHeaderInvalid if the header is malformed.
     """
-    if data[: len(V2_START)] == V2_START[: len(data)]:
+    if data[: len(V2_SIGNATURE)] == V2_SIGNATURE[: len(data)]:
         return _read_v2(data) if len(data) >= _V2_HEAD_BYTES else None
-    if data[: len(V1_START)] == V1_START[: len(data)]:
+    if data[: len(V1_SIGNATURE)] == V1_SIGNATURE[: len(data)]:
         return _read_v1(data)
     raise NoProxyHeader
 

@@ -23,7 +23,7 @@ class ConnectionState(IntEnum):
     UPLOADING = 3
     """A request is being handled while its body is received."""
     RESPONDED = 4
-    """The response is written. Its task must finish before the next request starts."""
+    """The response is written. The request's task must finish before the next request starts."""
     RELAYING = 5
     """Another protocol has the transport: a relay to another process, or a WebSocket."""
     LINGERING = 6

@@ -1,4 +1,4 @@
-"""The minimum speed of a long transfer. No I/O: the time is passed in."""
+"""Enforce a minimum speed for long uploads and downloads. No I/O: the time is passed in."""
 
 from typing import Final
 
@@ -6,7 +6,7 @@ GRACE_SECONDS: Final = 60.0
 """Grace period for a transfer to get up to speed: twice the timeout of an ordinary body."""
 
 BYTES_PER_SECOND_MIN: Final = 32 << 10
-"""The minimum average speed: a tenth of a poor connection's.
+"""The minimum average speed: a tenth of the bandwidth of a poor connection.
 
 A slower download of one gigabyte would pin pages of the store for more than a working day.
 """

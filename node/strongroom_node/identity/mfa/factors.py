@@ -10,7 +10,7 @@ Factors = Mapping[str, tuple[str, ...]]
 """MFA credentials by method ID or name. The tuple is empty for a push notification."""
 
 _HEADER: Final = "X-Vault-MFA"
-_PREFIX: Final = "passcode="
+_PASSCODE_PREFIX: Final = "passcode="
 
 
 def parse_headers(values: Iterable[str]) -> Factors:
@@ -40,4 +40,4 @@ def get_passcode(passcodes: tuple[str, ...]) -> str:
     """Return the passcode, or "" if there is none. Raise FactorRejected for several: each would be an extra guess."""
     if len(passcodes) > 1:
         raise FactorRejected("failed to parse MFA factor, found multiple passcodes for the same MFA method")
-    return passcodes[0].removeprefix(_PREFIX) if passcodes else ""
+    return passcodes[0].removeprefix(_PASSCODE_PREFIX) if passcodes else ""

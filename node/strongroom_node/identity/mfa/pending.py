@@ -16,7 +16,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.crypto.entropy import random_uuid
 
 PENDING_TTL_SECONDS: Final = 300.0
-"""Same value as in Vault; long enough for the user to fetch a phone."""
+"""TTL of a pending login, as in Vault. It is long enough for the user to fetch a phone."""
 _EXPIRED_DELETIONS_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS_PER_SECOND: Final = 1000
@@ -25,7 +25,7 @@ _MILLISECONDS_PER_SECOND: Final = 1000
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     """A pending login and its origin. It expires at `expire_time` (Unix seconds).
 
-    `record_indexes` maps the storage key of each mount record that the login depends on to its last log index.
+    `record_indexes` maps the key of each mount record that the login depends on to the index of its last change.
     `auth` uses the field names of the first release, whose nodes may handle the validation during a rolling upgrade.
     """
 

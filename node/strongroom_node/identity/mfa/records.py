@@ -161,7 +161,7 @@ class Enforcement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MFAAttempts(msgspec.Struct, frozen=True, kw_only=True):
-    """An entity's failed attempts with a method, and the TOTP time step of the latest passcode that it used."""
+    """An entity's failed attempts with a method, and the TOTP time step of the entity's last accepted passcode."""
 
     failures: int = 0
     last_failure_at: float = msgspec.field(default=0.0, name="last")

@@ -22,7 +22,7 @@ class MFAStore:
     """The stored methods, enforcements and secrets. `now` returns Unix seconds."""
 
     def __init__(self, scope: Scope, now: Callable[[], float]) -> None:
-        """Read nothing yet, because the barrier may still be sealed."""
+        """Create the store without reading any records, because the barrier may still be sealed."""
         self.view = scope.view("mfa/")
         self.now = now
 
@@ -108,7 +108,10 @@ class MFAStore:
         return self._iter_records(records.ENFORCEMENT, records.decode_enforcement)
 
     async def put_enforcement(self, name: str, build: Callable[[Enforcement], Enforcement]) -> None:
-        """Apply `build` to an enforcement, or to an empty one. Raise BadRequest if a method does not exist."""
+        """Create or update an enforcement. Raise BadRequest if one of its methods does not exist.
+
+        `build` receives the stored enforcement, or an empty one, and returns the enforcement to store.
+        """
         path = records.ENFORCEMENT + encode_name(name)
         with self.view.transaction() as tx:
             before = tx.get_checked(path, records.decode_enforcement)
@@ -160,8 +163,8 @@ class MFAStore:
     def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_target_secrets: bool) -> None:
         """Move the source entity's secrets to the target entity, in the caller's transaction.
 
-        If both have a secret for the same method, `keep_target_secrets` retains the target's.
-        Without it, raises BadRequest.
+        If both entities have a secret for the same method, keep the target's secret if `keep_target_secrets` is set,
+        and raise BadRequest otherwise.
         """
         mfa_tx = tx.at(self.view)
         for method_id in mfa_tx.list_page(records.METHOD):

@@ -72,7 +72,7 @@ class MFAValidator:
         ]
 
     async def validate(self, enforcements: Collection[Enforcement], user: LoginUser, factors: Factors) -> None:
-        """Validate one method of each enforcement. A method that satisfies several is validated only once.
+        """Validate one method of each enforcement. A method that is in several enforcements is validated once.
 
         Raises PermissionDenied with the reasons for the failure.
         """
@@ -88,9 +88,9 @@ class MFAValidator:
         """
         methods = {method.id: method for method in map(self._require_method, names)}
         if missing := [method for method in methods.values() if _find_passcodes(method, factors) is None]:
-            forms = (f"{method.name or method.id}{':PASSCODE' if method.uses_passcode else ''}" for method in missing)
+            hints = (f"{method.name or method.id}{':PASSCODE' if method.uses_passcode else ''}" for method in missing)
             raise PermissionDenied(
-                f"permission denied: this path requires MFA; send {','.join(forms)} in X-Vault-MFA, or with -mfa"
+                f"permission denied: this path requires MFA; send {','.join(hints)} in X-Vault-MFA, or with -mfa"
             )
         for method in methods.values():
             try:

@@ -1,4 +1,4 @@
-"""The storage and the system view that one mount's backend calls."""
+"""The gRPC services that a mount's plugin backend calls back into: storage, the system view and events."""
 
 from collections.abc import Callable
 from contextvars import Context
@@ -29,7 +29,7 @@ class MountCallbacks:
         """The contexts of the client requests in flight.
 
         A callback does not name its request, so a write runs in the latest context. The namespace's limits then apply
-        to it, but not to the writes of revocations and periodic work.
+        to the write. They do not apply while only revocations or periodic work are in flight.
         """
 
     def declare(self) -> Callbacks:
@@ -90,7 +90,7 @@ class MountCallbacks:
     # --- events
 
     async def _send_event(self, arguments: messages.SendEventArgs) -> Empty:
-        """Commit an event. The node replaces its ID with a position in the event log."""
+        """Commit an event. The plugin's event ID is replaced with the event's position in the event log."""
         self._require_alive()
         event = arguments.event or messages.EventData()
         metadata = decode_struct(event.metadata or Struct())

@@ -1,4 +1,4 @@
-"""Declare an external plugin as an engine type. The adapter itself is imported when a mount first needs it."""
+"""Declare an external plugin as an engine type. `PluginEngine` is imported when a mount first needs it."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING

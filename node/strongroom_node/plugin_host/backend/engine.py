@@ -30,10 +30,10 @@ from strongroom_node.sdk.response import Response, build_plain_response
 from strongroom_storage.errors import StorageError
 
 SETUP_RETRY_SECONDS: Final = 1.0
-"""The delay after a failed setup. Each attempt may start a process, and needs no token."""
+"""The delay after a failed setup. Any unauthenticated request can trigger an attempt, which may start a process."""
 
 _SETUP_FAILED_REASON: Final = "backend setup failed; see the server's log"
-"""The plugin's own text may quote its settings, and the caller is not authenticated yet."""
+"""The reason returned to the unauthenticated caller in place of the plugin's error, which may quote its settings."""
 
 _ERROR_TYPE_USER: Final = 1
 _ERROR_TYPE_UNSUPPORTED_PATH: Final = 6
@@ -111,7 +111,7 @@ class PluginEngine(Engine):
                 raise PluginUnavailable(self._name, _SETUP_FAILED_REASON)
             try:
                 binary = self._find_binary(self.mount)
-            except BadRequest as error:  # as an outage, so that revocations do not use up their attempts
+            except BadRequest as error:  # reported as an outage, so that revocations do not use up their attempts
                 raise PluginUnavailable(self._name, "; ".join(error.messages)) from None
             instance = await self._host.open(binary, self.mount.accessor)
             try:
@@ -188,7 +188,7 @@ class PluginEngine(Engine):
                 raise
 
     async def _accept_reply(self, request: Request, reply: messages.RequestReply) -> Response | None:
-        """Validate and convert a reply. Storing its lease is the last step, so an error leaves none."""
+        """Validate and convert a reply. The lease is stored last, so an error leaves no lease behind."""
         is_login = request.declaration is paths.UNAUTHENTICATED
         data = responses.decode_data(self._name, reply, is_login=is_login)
         if (message := reply.response) is None:
@@ -209,7 +209,7 @@ class PluginEngine(Engine):
         return response
 
     async def _revoke_unleased_secret(self, request: Request, message: messages.PluginSecret, data: str) -> None:
-        """Revoke the secret of a failed request, or log that it remains. `data` is that of the plugin's response."""
+        """Revoke the secret of a failed request, or log that it remains. `data` is the plugin's response data."""
         try:
             responses.decode_object(self._name, data)
         except PluginFailed:

@@ -52,7 +52,7 @@ class InitializeReply:
 
 @dataclass(repr=False)
 class LeaseOptions:
-    """The lifetime of a secret or a token. The SDK rejects it without `issue_time`."""
+    """The lifetime of a secret or a token. The Go SDK requires `issue_time`."""
 
     ttl: Annotated[int, 1] = 0
     renewable: Annotated[bool, 2] = False

@@ -1,4 +1,4 @@
-"""The declarations for all paths of a plugin, and the plugin's rules that select one of them. No I/O."""
+"""The three `Path` declarations of a plugin mount, selected by the plugin's special paths. No I/O."""
 
 from collections.abc import Iterable
 from dataclasses import replace

@@ -13,7 +13,10 @@ from strongroom_node.sdk.request import LeaseTerms, Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 RESPONSE_DATA_KEY: Final = "strongroom_response_data"
-"""The key in a lease's internal data for the JSON of the response that created it. As in Vault, renewals get that."""
+"""The key in a lease's internal data that holds the JSON data of the response that created the lease.
+
+As in Vault, the plugin receives this JSON as the request data of a renewal or revocation.
+"""
 
 
 def encode_json(value: object) -> str:

@@ -30,7 +30,7 @@ _STATUS_BY_ERROR_TEXT: Final = {
     "unsupported operation": 405,
     "upstream rate limited": 502,
 }
-"""Vault also recognizes its standard errors by their text."""
+"""The statuses of the standard errors, which Vault recognizes by their text as well as by their type."""
 
 _ERROR_BY_STATUS: Final[dict[int, type[errors.RequestError]]] = {
     400: errors.BadRequest,
@@ -60,7 +60,7 @@ def decode_object(name: str, text: str) -> dict[str, Any] | None:
 
 
 def build_error(error: messages.ProtoError, status: int, text: str) -> errors.RequestError:
-    """Return the error with Vault's status for a Go error, or else with `status`."""
+    """Convert a Go error to a RequestError with the status that Vault uses for it. `status` is the fallback."""
     if error.type == _ERROR_TYPE_CODED and 400 <= error.code <= 599:
         status = error.code
     else:
@@ -91,8 +91,8 @@ def build_response(
 ) -> Response:
     """Convert a response without its secret and its login. The pipeline removes the headers that are not allowed.
 
-    `wrap_ttl` is the client's; the plugin may shorten it. A raw body that must be wrapped stays in the data, because
-    the pipeline would return it unwrapped.
+    `wrap_ttl` is the client's wrapping TTL, which the plugin may shorten.
+    A raw body that must be wrapped stays in the data, because the pipeline would return it unwrapped.
     """
     response = Response(data=data, warnings=[sanitize_text(text) for text in message.warnings[:WARNINGS_MAX]])
     response.headers = {header: ", ".join(values.values) for header, values in message.headers.items()}
@@ -128,7 +128,7 @@ def _build_raw_response(name: str, data: dict[str, Any]) -> EncodedResponse:
 
 
 def require_key_list(name: str, data: dict[str, Any] | None) -> None:
-    """Raise PluginFailed unless the data of a list response has the form that the pipeline truncates."""
+    """Raise PluginFailed unless the data of a list response has valid `keys` and `key_info`, for pagination."""
     keys = (data or {}).get("keys") or []
     key_info = (data or {}).get("key_info") or {}
     if not (isinstance(keys, list) and isinstance(key_info, dict) and all(isinstance(key, str) for key in keys)):
@@ -167,7 +167,7 @@ def list_group_names(auth: messages.PluginAuth) -> list[str]:
 
 
 def build_login(name: str, auth: messages.PluginAuth) -> Login:
-    """Convert a login. The entity follows from the alias alone, whatever entity ID the plugin has set."""
+    """Convert a login. Only the alias determines the entity; an entity ID that the plugin sets is ignored."""
     if auth.alias is not None and not auth.alias.name:
         raise PluginFailed(name, "missing name in alias")
     alias = auth.alias or messages.PluginAlias()

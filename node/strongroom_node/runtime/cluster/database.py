@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 _log = structlog.get_logger("core.ha")
 
 LEADER_TIMEOUT_SECONDS: Final = 5.0
-"""How long an unseal waits for a leader: longer than a stalled leader retains leadership."""
+"""How long an unseal waits for a leader. This exceeds the time for which a stalled leader retains leadership."""
 
 BOOTSTRAP_TIMEOUT_SECONDS: Final = 60.0
 """How long an uninitialized node may hold leadership."""
@@ -57,7 +57,7 @@ class DatabaseBackend(ClusterComponents):
     is_removed = is_single_node = False
 
     def __init__(self, store: DatabaseStore, core: "Core", hooks: GatewayHooks, lock: ConsulLock | None = None) -> None:
-        """Create the cluster components. With a `lock`, this node competes for leadership only while it holds it."""
+        """Create the cluster components. With a `lock`, only the holder of that lock competes for leadership."""
         node_info = build_node_info(store.settings.node_id, core)
         super().__init__(store, node_info, build_hooks(core, hooks), store.forward, time.monotonic)
         self.store, self.log = store, store.log
@@ -193,7 +193,7 @@ class DatabaseBackend(ClusterComponents):
         }
 
     async def _upgrade_format_when_supported(self) -> None:
-        """Retry until all nodes are upgraded. A stopped node may return as an older version, so it blocks this."""
+        """Raise the format once all nodes support it. A stopped node blocks this: it may return with an old version."""
         while self.log.members.format < LATEST_FORMAT:
             try:
                 await self.log.upgrade_format(self.roster.all())
@@ -271,7 +271,7 @@ class DatabaseBackend(ClusterComponents):
     # --- other nodes
 
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
-        """Record another node's echo on the active node, except during a restore, which would discard it."""
+        """Record another node's echo on the active node. The roster is not updated during a restore."""
         self.statuses.record_echo(node_id, payload)
         if self.is_frozen:
             return
@@ -318,7 +318,7 @@ class DatabaseBackend(ClusterComponents):
         return descriptions
 
     def _read_status(self) -> NodeStatus:
-        """Return this node's status. The disk is the one with its local copy, which keeps no reserve."""
+        """Return this node's status. The disk fields describe the local store's disk, which has no reserve."""
         return NodeStatus(
             applied_index=self.log.applied_index,
             disk_status="full" if self.log.is_blocked_by_full_disk else "ok",

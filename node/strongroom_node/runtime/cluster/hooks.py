@@ -1,4 +1,4 @@
-"""Describe a core to the components of its cluster, which are in a lower layer."""
+"""Build the node information and the callbacks that the cluster layer needs, because it cannot import `Core`."""
 
 from functools import partial
 from typing import TYPE_CHECKING
@@ -19,7 +19,7 @@ def build_node_info(node_id: str, core: "Core") -> ClusterNodeInfo:
 
 
 def build_hooks(core: "Core", gateway_hooks: GatewayHooks) -> CoreHooks:
-    """Return the parts of a core that its cluster calls."""
+    """Return the callbacks through which the cluster layer calls `core`."""
     components = core.components
     return CoreHooks(
         gateway=gateway_hooks,

@@ -37,8 +37,8 @@ class RaftBackend(RaftCluster):
     def is_single_node(self) -> bool:
         """Return whether this node is the only member.
 
-        Another node must first be added as a learner and later be promoted to voter. Each membership change is applied
-        here before the next can start.
+        If True, no other node can acknowledge writes: a new node joins as a learner, and this node applies that
+        membership change before the learner can be promoted to voter.
         """
         return set(self.log.members.addresses) == {self.node_id}
 

@@ -35,18 +35,18 @@ T = TypeVar("T")
 
 RETRY_DELAYS_SECONDS: Final = (1.0, 2.0, 4.0)
 RETRY_AFTER_SECONDS_MAX: Final = 20.0
-"""A longer `Retry-After` fails the call at once: three such delays must fit into a request of 90 s."""
+"""The longest `Retry-After` that is honored; a longer one fails the call. Three delays must fit into a 90 s request."""
 RATE_LIMIT_DELAY_FACTOR: Final = 2
-"""Makes the delays outlast BigQuery's window of ten seconds, in which it allows five updates of a dataset."""
+"""The factor for retry delays after a rate limit. They then outlast BigQuery's window of ten seconds for a dataset."""
 
 CONSISTENCY_TIMEOUT_SECONDS: Final = 80.0
-"""Both clouds may take over 60 s to replicate a new object, and a request lasts at most 90 s."""
+"""How long to wait for a new object to replicate. Azure and GCP may take over 60 s; a request lasts at most 90 s."""
 CONSISTENCY_BACKOFF: Final = Backoff(0.5, 5.0)
 
 PAGES_MAX: Final = 1000
-"""Pages hold at least 20 items by default, and the largest quota of anything that we list is 10,000."""
+"""The maximum number of pages of a list. A page holds at least 20 items, and no listed quota exceeds 10,000."""
 RESPONSE_BYTES_MAX: Final = 4 << 20
-"""Descriptions of Azure's resource providers, the largest responses, can exceed a megabyte."""
+"""The maximum size of a response. The largest ones, which describe Azure's resource providers, can exceed 1 MB."""
 REASON_CHARACTERS_MAX: Final = 512
 CODE_CHARACTERS_MAX: Final = 80
 
@@ -101,7 +101,7 @@ def build_url(url: str, query: Mapping[str, str] | None) -> str:
 
 
 def parse_retry_after(headers: Mapping[str, str]) -> float | None:
-    """Return the seconds of a `Retry-After` header, or None. Neither cloud sends the form with a date."""
+    """Return the seconds of a `Retry-After` header, or None. Azure and GCP never send the HTTP-date form."""
     text = headers.get("retry-after", "").strip()
     return float(text) if text.isascii() and text.isdigit() and len(text) < 10 else None
 

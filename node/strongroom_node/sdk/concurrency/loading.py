@@ -8,7 +8,7 @@ _loaded_modules: Final[set[str]] = set()
 
 
 async def load(name: str) -> None:
-    """Import a module in a thread. A slow import on the event loop would stall requests and cost leadership."""
+    """Import a module in a thread. A slow import on the event loop would stall requests and could cause a failover."""
     if name not in _loaded_modules:
         await asyncio.to_thread(import_module, name)
         _loaded_modules.add(name)

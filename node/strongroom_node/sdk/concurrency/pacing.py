@@ -16,16 +16,16 @@ import msgspec
 T = TypeVar("T")
 
 SLICE_RECORDS: Final = 100
-"""Reading, decoding and describing a record takes 10 to 30 us, so a slice takes at most 3 ms."""
+"""The maximum number of records per slice. A record takes 10 to 30 us to read and format, so a slice takes 3 ms."""
 
 SLICE_SECONDS: Final = 0.003
-"""A slice also ends after this time, because a caller's policies decide how long an ACL check takes."""
+"""The maximum duration of a slice. A record count is not enough, because the cost of an ACL check varies by caller."""
 
 KEY_COST: Final = 0.01
 """The cost of counting one key, relative to that of a record."""
 
 PLAIN_RECORDS_MAX: Final = 1000
-"""A response with this many records is encoded in 1.5 ms. Auditing encodes it a second time."""
+"""The record count above which a response is pre-encoded. Encoding that many takes 1.5 ms, and auditing repeats it."""
 
 
 class Pacer:

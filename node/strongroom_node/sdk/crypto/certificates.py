@@ -29,7 +29,7 @@ PARSE_ERRORS: Final = (
 )
 """The exceptions that `cryptography` raises for invalid or unknown keys and certificates; most are not ValueErrors."""
 
-_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
+_PEM_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
 _PUBLIC_KEY_BEGIN: Final = re.compile(r"-----BEGIN (?:RSA )?PUBLIC KEY-----")
 _LONE_CR: Final = re.compile(rb"\r(?![\r\n])")
 
@@ -53,7 +53,7 @@ def encode_pem(label: str, der: bytes) -> str:
 def parse_pem_blocks(text: str) -> list[Block]:
     """Return the blocks of a PEM string, ignoring text between them. Raises ValueError for a malformed block."""
     blocks = []
-    for match in _BLOCK.finditer(text):
+    for match in _PEM_BLOCK.finditer(text):
         try:
             blocks.append(Block(match[1], decode_base64("".join(match[2].split()))))
         except Base64Invalid as error:

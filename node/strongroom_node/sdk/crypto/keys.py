@@ -19,15 +19,15 @@ from strongroom_node.sdk.crypto.mldsa import remove_expanded_key
 from strongroom_storage.crypto.entropy import random_bytes
 
 PRIVATE_KEY_BYTES_MAX: Final = 16 << 10
-"""In DER. RSA-16384, the largest key that OpenSSL uses, has 9.3 KiB."""
+"""The maximum size of a private key in DER. RSA-16384, the largest key that OpenSSL uses, has 9.3 KiB."""
 
 _SEQUENCE: Final = rb"\x30(?:[\x00-\x80]|\x81.|\x82..|\x83...|\x84....)"
 _OID_PREFIX: Final = re.compile(_SEQUENCE + rb"(?P<version>\x02\x01.)?" + _SEQUENCE, re.DOTALL)
 """The bytes before the algorithm's OID in PKCS#8, which has a version, and in SubjectPublicKeyInfo."""
-_DIFFIE_HELLMAN: Final = (bytes.fromhex("06092a864886f70d010301"), bytes.fromhex("06072a8648ce3e0201"))
-"""dhKeyAgreement (PKCS#3) and dhpublicnumber (RFC 3279)."""
-_DSA: Final = bytes.fromhex("06072a8648ce380401")
-_RSASSA_PSS: Final = bytes.fromhex("06092a864886f70d01010a")
+_DIFFIE_HELLMAN_OIDS: Final = (bytes.fromhex("06092a864886f70d010301"), bytes.fromhex("06072a8648ce3e0201"))
+"""The DER-encoded OIDs dhKeyAgreement (PKCS#3) and dhpublicnumber (RFC 3279)."""
+_DSA_OID: Final = bytes.fromhex("06072a8648ce380401")
+_RSASSA_PSS_OID: Final = bytes.fromhex("06092a864886f70d01010a")
 _SIGNING_ALGORITHMS: Final = frozenset(
     (
         PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5,
@@ -48,16 +48,16 @@ def check_key_algorithm(der: bytes) -> None:
     prefix = _OID_PREFIX.match(der)
     if prefix is None:
         return
-    if der.startswith(_DIFFIE_HELLMAN, prefix.end()):
+    if der.startswith(_DIFFIE_HELLMAN_OIDS, prefix.end()):
         raise ValueError("Diffie-Hellman keys are not supported")
-    if prefix["version"] and der.startswith(_DSA, prefix.end()):
+    if prefix["version"] and der.startswith(_DSA_OID, prefix.end()):
         raise ValueError("DSA private keys are not supported")
 
 
 def is_pss_only(der: bytes) -> bool:
     """Return whether a key is restricted to RSASSA-PSS. A loaded key no longer has that information."""
     prefix = _OID_PREFIX.match(der)
-    return prefix is not None and der.startswith(_RSASSA_PSS, prefix.end())
+    return prefix is not None and der.startswith(_RSASSA_PSS_OID, prefix.end())
 
 
 def load_subject_key(signed: x509.Certificate | x509.CertificateSigningRequest) -> CertificatePublicKeyTypes:

@@ -30,7 +30,10 @@ _SEED_AND_EXPANDED_KEY: Final = re.compile(
 
 
 def remove_expanded_key(der: bytes) -> bytes:
-    """Reduce an ML-DSA key in OpenSSL's default form to its seed, which is all the library reads. Keep other keys."""
+    """Convert an ML-DSA key from OpenSSL's default form to the seed-only form that `cryptography` can load.
+
+    Any other key is returned unchanged.
+    """
     match = _SEED_AND_EXPANDED_KEY.match(der)
     return der if match is None else b"\x30\x34" + match["header"] + b"\x04\x22\x80\x20" + match["seed"]
 

@@ -14,7 +14,7 @@ QUIET_MODULES: Final = 4
 """Width of the quiet zone that a scanner needs on every side, in modules (section 5.3.8)."""
 
 PIXELS_MAX: Final = 2048
-"""Per side, enough for a poster. Rendering that size takes 10 ms."""
+"""The maximum width and height of an image, which is enough for a poster. Rendering that size takes 10 ms."""
 
 TEXT_BYTES_MAX: Final = 666
 """The capacity of version 20 at level M. Phones cannot scan a denser code from a screen."""

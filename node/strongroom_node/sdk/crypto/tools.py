@@ -14,7 +14,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
 
 RANDOM_BYTES_MAX: Final = 128 * 1024
-"""Vault's limit for one response."""
+"""The maximum number of random bytes in one response, as in Vault."""
 RANDOM_BYTES_DEFAULT: Final = 32
 INLINE_BYTES_MAX: Final = 1 << 18
 """Longer input is processed off the event loop; hashing this much takes less than a millisecond."""

@@ -19,7 +19,7 @@ ALGORITHMS: Final[dict[str, hashes.SHA1 | hashes.SHA256 | hashes.SHA512]] = {
 }
 
 SECRET_BYTES_MAX: Final = 128
-"""One SHA-512 block. HMAC hashes longer keys down, so they add no security."""
+"""The maximum size of a secret: one SHA-512 block. HMAC hashes a longer key first, so it adds no security."""
 
 
 @renamed_members(checked="validate", periods_of="find_periods")

@@ -14,7 +14,10 @@ _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 @renamed_members(written="build_path")
 class NamedPath(NamedTuple):
-    """A declared path, its field whose value has several spellings, and the path segments that contain the value."""
+    """A declared path that contains a name with several spellings.
+
+    `field` is the field that captures the name, and `spelling` locates the name among the path's segments.
+    """
 
     path: Path
     field: str
@@ -31,10 +34,10 @@ class NamedPath(NamedTuple):
 
 def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
     """Return the paths that contain a name with several spellings, keyed by `id(path)` for a fast lookup."""
-    return {id(path): named_path for path in paths if (named_path := _find_name(path)) is not None}
+    return {id(path): named_path for path in paths if (named_path := _build_named_path(path)) is not None}
 
 
-def _find_name(path: Path) -> NamedPath | None:
+def _build_named_path(path: Path) -> NamedPath | None:
     for match in _PLACEHOLDER.finditer(path.pattern):
         declaration = path.fields.get(match[1])
         if declaration is None or (declaration.fold is Field.fold and not declaration.has_slash):

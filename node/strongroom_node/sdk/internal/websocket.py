@@ -18,7 +18,7 @@ _VERSION: Final = "13"
 _KEY_BYTES: Final = 16
 
 _ENCODER: Final = FrameProtocol(client=False, extensions=[])
-"""A server's unfragmented frames depend on no state, so that all connections can share them."""
+"""The frame encoder. All connections share it, because a server's unfragmented frames depend on no state."""
 
 
 def accept_upgrade(headers: Mapping[str, str]) -> dict[str, str]:

@@ -6,7 +6,10 @@ from typing import Any, Final, NamedTuple
 from strongroom_node.sdk.errors import BadRequest
 
 LEEWAY_SECONDS: Final = 150.0
-"""Default validity of a token without `exp` (counted from `nbf` or `iat`), or with only `exp` (counted back)."""
+"""The default validity of a token that lacks a time claim.
+
+Without `exp`, the token expires this long after `nbf` or `iat`. With only `exp`, it is valid from this long before.
+"""
 SKEW_SECONDS: Final = 60.0
 """Default allowance for clock skew."""
 

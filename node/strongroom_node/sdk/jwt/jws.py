@@ -20,17 +20,17 @@ from strongroom_node.sdk.errors import BadRequest
 if TYPE_CHECKING:
     from joserfc._rfc7515.model import JWSAlgModel  # the library has no public name for this type
 
-_ED25519: Final = frozenset({"EdDSA", "Ed25519"})
+_ED25519_NAMES: Final = frozenset({"EdDSA", "Ed25519"})
 """Two names for one algorithm. RFC 9864 introduced the second, and issuers use both."""
 
 ALGORITHMS: Final = (
     *("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"),
-    *sorted(_ED25519),
+    *sorted(_ED25519_NAMES),
 )
 TOKEN_CHARACTERS_MAX: Final = 128 * 1024
-"""Large enough for a token with ten thousand group names."""
+"""The maximum length of a token, which is enough for ten thousand group names."""
 KEYS_MAX: Final = 100
-"""Limit per key set. A token without a key ID is tried against every key."""
+"""The maximum number of keys in a key set. A token without a key ID is tried against every key."""
 RSA_BITS_MIN: Final = 2048
 _RSA_MODULUS_CHARACTERS_MIN: Final = 342  # RSA_BITS_MIN in base64url characters
 
@@ -40,7 +40,7 @@ class _Registry(JWSRegistry):
     max_payload_length = TOKEN_CHARACTERS_MAX
 
     def get_alg(self, name: str) -> "JWSAlgModel":
-        """Return an allowed algorithm, without the library's warning that RFC 9864 renames EdDSA: issuers use it."""
+        """Return an allowed algorithm, without the library's warning about the name EdDSA, which issuers still use."""
         if name not in (self.allowed or ()):
             raise UnsupportedAlgorithmError
         return self.algorithms[name]
@@ -65,7 +65,7 @@ class SignedToken:
 
     def verify_claims(self, keys: Iterable[Key], algorithms: Sequence[str]) -> dict[str, Any] | None:
         """Return the claims if one of the keys signed the token with one of the algorithms, else None."""
-        names = [*algorithms, *_ED25519] if _ED25519.intersection(algorithms) else list(algorithms)
+        names = [*algorithms, *_ED25519_NAMES] if _ED25519_NAMES.intersection(algorithms) else list(algorithms)
         registry = _Registry(algorithms=names, strict_check_header=False)
         if not any(self._is_signed_by(key, registry) for key in keys):
             return None
@@ -117,8 +117,8 @@ def _import_jwk(entry: Any) -> Key | None:
     try:
         if entry["kty"] == "oct" or (entry["kty"] == "RSA" and len(entry["n"]) < _RSA_MODULUS_CHARACTERS_MIN):
             return None
-        if entry.get("alg") in _ED25519:
-            entry = {name: value for name, value in entry.items() if name != "alg"}  # a token may use the other name
+        if entry.get("alg") in _ED25519_NAMES:
+            entry = {name: value for name, value in entry.items() if name != "alg"}  # tokens use either name
         return import_key(entry)
     except (JoseError, ValueError, TypeError, KeyError, AttributeError):
         return None

@@ -23,8 +23,8 @@ async def verify_with_key_sets(
 ) -> dict[str, Any]:
     """Verify a token's signature and return its claims. Raises BadRequest or UpstreamFailed.
 
-    Keys are fetched again if the token names an unknown key, or names none and no cached key verifies it. An
-    unreachable key set does not block the tokens of the others.
+    Keys are fetched again if the token's key ID is unknown, or if it has none and no cached key verifies it. An
+    unreachable key set does not prevent verification with the other key sets.
     """
     ordered_key_sets = sorted(key_sets, key=lambda key_set: not token.has_known_key_id(key_set.cached or ()))
     failure = None

@@ -24,7 +24,7 @@ async def request_json(
     body: bytes | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> T:
-    """Send a request with `web.send_request`, and convert the JSON of a 200 response to a type.
+    """Send a request with `web.send_request`, and convert the JSON of a 200 response to the type `kind`.
 
     `named_by` is the URL of the document that `url` came from, if any. Raises WebRequestFailed.
     """

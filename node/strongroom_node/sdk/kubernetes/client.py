@@ -14,12 +14,12 @@ POD_DIRECTORY: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """Where Kubernetes mounts a pod's own token, which it rotates before expiry, and the API's CA certificates."""
 
 get_tls_context = lru_cache(maxsize=32)(web.create_tls_context)
-"""Cached because loading the system's CA certificates takes about 20 ms."""
+"""Return the TLS context for a CA bundle. Cached, because loading the system's CA certificates takes about 20 ms."""
 
 
 @dataclass(frozen=True, slots=True)
 class KubernetesClient:
-    """The API at `base`. `bearer_source` says whose token `bearer` is, for error messages."""
+    """A client of the API at the URL `base`. `bearer_source` names the origin of the bearer token in error messages."""
 
     base: str
     bearer: str = field(repr=False)
@@ -66,7 +66,7 @@ def build_base_url(host: str) -> str:
 
 
 def is_pod_ca(ca_cert: str) -> bool:
-    """Return whether a client with this setting, which may be empty, trusts only the CAs of this node's pod."""
+    """Return whether a client with this `ca_cert`, which may be empty, trusts only the CAs of this node's pod."""
     pod_ca = _read_pod_file("ca.crt")
     return bool(pod_ca) and (ca_cert or pod_ca).removeprefix("\ufeff").split() == pod_ca.split()
 

@@ -243,18 +243,18 @@ class Connection:
             for modification in modifications
         )
         request = encode_element(_MODIFY, encode_element(OCTETS, dn.encode()), encode_element(SEQUENCE, *changes))
-        await self._send_and_confirm(request, _MODIFY_RESPONSE)
+        await self._send_and_check_result(request, _MODIFY_RESPONSE)
 
     async def add(self, dn: str, attributes: Mapping[str, Sequence[bytes]]) -> None:
         """Create an entry. Raises DirectoryErrorResult."""
         encoded = (_encode_attribute(name, values) for name, values in attributes.items())
-        await self._send_and_confirm(
+        await self._send_and_check_result(
             encode_element(_ADD, encode_element(OCTETS, dn.encode()), encode_element(SEQUENCE, *encoded)), _ADD_RESPONSE
         )
 
     async def delete(self, dn: str) -> None:
         """Delete an entry that has no children. Raises DirectoryErrorResult."""
-        await self._send_and_confirm(encode_element(_DELETE, dn.encode()), _DELETE_RESPONSE)
+        await self._send_and_check_result(encode_element(_DELETE, dn.encode()), _DELETE_RESPONSE)
 
     async def set_password(self, dn: str, password: str) -> None:
         """Set a password with the Password Modify operation (RFC 3062). Raises DirectoryErrorResult."""
@@ -266,7 +266,7 @@ class Connection:
     # --- messages
 
     async def _send_bind(self, name: bytes, password: bytes) -> None:
-        await self._send_and_confirm(
+        await self._send_and_check_result(
             encode_element(_BIND, encode_integer(3), encode_element(OCTETS, name), encode_element(0x80, password)),
             _BIND_RESPONSE,
         )
@@ -275,7 +275,7 @@ class Connection:
         parts = (
             [encode_element(0x80, name)] if value is None else [encode_element(0x80, name), encode_element(0x81, value)]
         )
-        await self._send_and_confirm(encode_element(_EXTENDED, *parts), _EXTENDED_RESPONSE)
+        await self._send_and_check_result(encode_element(_EXTENDED, *parts), _EXTENDED_RESPONSE)
 
     async def _search_page(self, query: Search, cookie: bytes, result_entries: list[Entry]) -> bytes:
         """Append one page of results to `result_entries`. Return the next page's cookie; empty after the last page."""
@@ -324,7 +324,7 @@ class Connection:
             next_start = range_entry.more.get(name, 0)
             start = next_start if next_start > start else 0
 
-    async def _send_and_confirm(self, request: bytes, response_tag: int) -> None:
+    async def _send_and_check_result(self, request: bytes, response_tag: int) -> None:
         self._send(request)
         async with _guard_response(self._timeout_seconds):
             tag, content, _ = await self._receive_response()

@@ -17,7 +17,7 @@ BUSY_MAX: Final = 64
 
 IDLE_MAX: Final = 8
 IDLE_SECONDS_MAX: Final = 30.0
-"""Directories and firewalls close idle connections, but few do so this early."""
+"""How long an idle connection stays in the pool. Few directories and firewalls close one sooner."""
 
 
 class Unreachable(DirectoryFailed):
@@ -27,7 +27,7 @@ class Unreachable(DirectoryFailed):
 class Directory:
     """The connection pool for one configuration.
 
-    Each user of a connection binds first, so earlier binds are harmless.
+    Every caller binds before it uses a pooled connection, so the identity of an earlier bind does not matter.
     """
 
     def __init__(self, settings: Settings) -> None:

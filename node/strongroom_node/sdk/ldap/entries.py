@@ -11,10 +11,10 @@ NO_ATTRIBUTES: Final = ("1.1",)
 """Requests only the DNs of search results (RFC 4511, section 4.5.1.8)."""
 
 ID_ATTRIBUTES: Final = ("objectGUID", "entryUUID", "nsUniqueId")
-"""The ID of an entry in Active Directory, in RFC 4530, and in 389 Directory Server."""
+"""The attributes that hold an entry's ID in Active Directory, in RFC 4530, and in 389 Directory Server."""
 
 _ANY_ENTRY: Final = "(objectClass=*)"
-_NOT_VISIBLE: Final = frozenset(
+_NOT_VISIBLE_CODES: Final = frozenset(
     {
         ResultCode.REFERRAL,
         ResultCode.NO_SUCH_OBJECT,
@@ -36,7 +36,7 @@ class EntryID(NamedTuple):
 
 
 def normalize_dn(dn: str) -> str:
-    """Return a DN without the case and the spaces that directories ignore."""
+    """Return a DN in lower case and without the spaces that directories ignore, for comparison."""
     return _SEPARATOR.sub(r"\1", " ".join(dn.lower().split()))
 
 
@@ -67,7 +67,7 @@ async def find_moved_entry(connection: Connection, dn: str, entry_id: EntryID) -
 async def find_domain_accounts(connection: Connection, name: str) -> list[str] | None:
     """Return the DNs for a bind name that is not a DN, or None if the directory is not Active Directory.
 
-    The forms are tried in the order of MS-ADTS, section 5.1.1.1.1. Raises DirectoryErrorResult.
+    The name forms, such as a UPN, are tried in the order of MS-ADTS, section 5.1.1.1.1. Raises DirectoryErrorResult.
     """
     root_dse = await _read_entry(connection, "", "defaultNamingContext", "configurationNamingContext")
     domain = "".join(root_dse.texts("defaultNamingContext"))
@@ -79,8 +79,8 @@ async def find_domain_accounts(connection: Connection, name: str) -> list[str] |
         entries = await _search_visible(connection, domain, f"({attribute}={filters.escape(value)})")
         return [entry.dn for entry in entries or ()]
 
-    if dns := await find("userPrincipalName", name):
-        return dns
+    if account_dns := await find("userPrincipalName", name):
+        return account_dns
     if "\\" in name or "@" in name:
         domain_name, _, account = name.partition("\\") if "\\" in name else name.rpartition("@")[::-1]
         if await _is_own_domain(connection, configuration, domain, domain_name):  # a trusted domain may reuse the name
@@ -91,8 +91,10 @@ async def find_domain_accounts(connection: Connection, name: str) -> list[str] |
     if "/" in name:
         leaf = filters.escape(name.rpartition("/")[2])
         entries = await _search_visible(connection, domain, f"(name={leaf})", "canonicalName") or []
-        if dns := [entry.dn for entry in entries if name.lower() in map(str.lower, entry.texts("canonicalName"))]:
-            return dns
+        if account_dns := [
+            entry.dn for entry in entries if name.lower() in map(str.lower, entry.texts("canonicalName"))
+        ]:
+            return account_dns
     return (
         await find("displayName", name)
         or await find("servicePrincipalName", name)
@@ -110,7 +112,7 @@ async def _is_own_domain(connection: Connection, configuration: str, domain: str
 
 
 async def _list_ancestors(connection: Connection, dn: str) -> list[str]:
-    """Return the ancestors of a DN from its naming context downwards, or all if the root DSE does not name one."""
+    """Return the ancestors of a DN from its naming context downwards, or all ancestors if the root DSE lists none."""
     contexts = set(map(normalize_dn, (await _read_entry(connection, "", "namingContexts")).texts("namingContexts")))
     ancestors: list[str] = []
     for rdn in list(_RDN.finditer(dn))[1:]:
@@ -133,6 +135,6 @@ async def _search_visible(
     try:
         return await connection.search(Search(base, filters.encode(search_filter), attributes or NO_ATTRIBUTES, scope))
     except DirectoryErrorResult as error:
-        if error.code in _NOT_VISIBLE:
+        if error.code in _NOT_VISIBLE_CODES:
             return None
         raise

@@ -55,7 +55,7 @@ class _Line(NamedTuple):
         return self.name.lower()
 
     @property
-    def folded_value(self) -> str:
+    def lowercase_value(self) -> str:
         return self.value.decode("ascii", "replace").strip().lower()
 
 
@@ -68,7 +68,7 @@ def parse_ldif(text: str) -> list[ChangeRecord]:
         elif not line.startswith("#"):
             blocks[-1].append(_parse_line(number, line))
     first_block = next((block for block in blocks if block), [])
-    if first_block and (first_block[0].keyword, first_block[0].folded_value) == ("version", "1"):
+    if first_block and (first_block[0].keyword, first_block[0].lowercase_value) == ("version", "1"):
         del first_block[0]
     return [_parse_record(block) for block in blocks if block]
 
@@ -110,7 +110,7 @@ def _parse_record(lines: list[_Line]) -> ChangeRecord:
         raise LDIFInvalid(head.number, "the DN is not UTF-8") from None
     if body and body[0].keyword == "control":
         raise LDIFInvalid(body[0].number, "controls are not supported")
-    change_type = body.pop(0).folded_value if body and body[0].keyword == "changetype" else "add"
+    change_type = body.pop(0).lowercase_value if body and body[0].keyword == "changetype" else "add"
     if misplaced := [line for line in body if line.keyword in {"dn", "changetype"}]:
         raise LDIFInvalid(
             misplaced[0].number,
@@ -156,9 +156,9 @@ def _parse_modifications(lines: list[_Line]) -> tuple[Modification, ...]:
 
 def _parse_modification(head: _Line, *values: _Line) -> Modification:
     operation = ModifyOperation.__members__.get(head.name.upper())
-    if operation is None or not _LINE.fullmatch(f"{head.folded_value}:"):
+    if operation is None or not _LINE.fullmatch(f"{head.lowercase_value}:"):
         raise LDIFInvalid(head.number, 'expected "add:", "delete:", "replace:" or "increment:" and an attribute')
     for line in values:
-        if line.keyword != head.folded_value:
+        if line.keyword != head.lowercase_value:
             raise LDIFInvalid(line.number, 'expected a value of the modified attribute, or "-"')
     return Modification(operation, head.value.decode().strip(), tuple(line.value for line in values))

@@ -161,7 +161,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def parse_settings(request: Request, before: Settings, names: Iterable[str] = FIELDS) -> Settings:
-    """Apply the request's fields of these names to the previous settings, and validate them. Raises BadRequest."""
+    """Apply the request's fields listed in `names` to the old settings, and validate them. Raises BadRequest."""
     changes = {name: request.fields[name] for name in names if request.has(name)}
     new_settings = msgspec.structs.replace(before, **changes)
     new_settings = msgspec.structs.replace(

@@ -32,14 +32,14 @@ class Spelling(NamedTuple):
         return self._replace(first=self.first + depth, last=last, mount=mount)
 
     def may_match_rule(self, rule: str) -> bool:
-        """Return whether a policy rule's path could match one of these paths. Most rules are for other mounts."""
+        """Return whether a policy rule's path could match a path under `mount`. Most rules are for other mounts."""
         literal = rule.partition("+")[0].removesuffix("*")
         return literal.startswith(self.mount) or self.mount.startswith(literal)
 
     def canonicalize(self, path: str) -> str:
         """Return the canonical path. Also accepts the paths of policy rules, with their wildcards.
 
-        Only the name changes, so that a rule for `role/App/secret-id` means that path and no other.
+        Only the name changes, so a rule for `role/App/secret-id` still applies only to that role's `secret-id` path.
         """
         parts = path.split("/")
         if len(parts) <= self.first:

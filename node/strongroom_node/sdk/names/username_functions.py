@@ -140,7 +140,7 @@ def _slice(_inputs: FunctionInputs, arguments: Sequence[Value]) -> str:
 
 @renamed_parameters(given="inputs")
 def bind_functions(inputs: FunctionInputs, calls_max: int) -> dict[str, gotemplate.Function]:
-    """Return the functions for one evaluation, which may call them with arguments at most `calls_max` times."""
+    """Return the functions for one evaluation of a template. `calls_max` limits the calls that have arguments."""
     calls = itertools.count(1)
 
     def bind(function: Function) -> gotemplate.Function:

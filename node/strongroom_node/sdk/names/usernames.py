@@ -22,10 +22,10 @@ __all__ = ["TemplateInvalid", "UsernameTemplate"]
 
 TEXT_CHARACTERS_MAX: Final = 4096
 STEPS_MAX: Final = 100
-"""Maximum actions, pipes and parentheses in one template, and calls in one evaluation. Real ones have under 20."""
+"""Maximum actions, pipes and parentheses in one template, and calls in one evaluation. Real templates have under 20."""
 
 _EVALUATION_STEPS_MAX: Final = 20_000
-"""Only a loop or recursion can reach this: without one, a template takes at most four steps for each character."""
+"""Maximum steps of one evaluation. Without loops or recursion, a template takes at most four steps per character."""
 
 _OUTPUT_BYTES_MAX: Final = 2 << 20
 

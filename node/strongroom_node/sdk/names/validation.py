@@ -18,7 +18,7 @@ _SHARP_S_MAX: Final = 3
 """Occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
 
 PATH_METACHARACTERS: Final = "/+*"
-"""Characters with a meaning in policy paths. Values that callers choose must not bring them into a templated path."""
+"""Characters with a meaning in policy paths. A caller-chosen value in a templated path must not contain them."""
 NAME_METACHARACTERS: Final = "*?,/+ "
 """Characters with a meaning in lists and patterns of names, here and in programs such as SSH clients."""
 
@@ -67,9 +67,9 @@ def list_equivalent_spellings(username: str) -> tuple[str, ...]:
 
 
 def list_legacy_spellings(username: str) -> tuple[str, ...]:
-    """Return the spellings under which identity may have stored a name typed in capitals or with the other sigma.
+    """Return the spellings that the identity store may hold for a name typed in capitals or with the other sigma.
 
-    Identity uses plain lowercasing, which gives a sigma at the end of a word its final form.
+    The identity store uses plain lowercasing, which gives a sigma at the end of a word its final form.
     """
     return tuple(spelling for spelling in (username, username.upper()) if lower_case(spelling) == lower_case(username))
 

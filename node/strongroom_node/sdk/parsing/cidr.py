@@ -20,7 +20,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.memo import memoize
 
 CIDRS_MAX: Final = 256
-"""Every block is checked on each login and request."""
+"""Maximum CIDR blocks in one list. Every block is checked on each login and request."""
 
 _ZONE: Final = re.compile(r"%[^/]*")
 _Network = IPv4Network | IPv6Network

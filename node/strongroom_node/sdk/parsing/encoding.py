@@ -1,4 +1,4 @@
-"""Base64 in request bodies, as strict as Go's decoder, with the same error messages."""
+"""Base64 in request bodies, as strict as Go's decoder and with its error messages."""
 
 import re
 from typing import Final

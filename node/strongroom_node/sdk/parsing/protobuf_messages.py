@@ -38,7 +38,7 @@ class Timestamp:
 
 
 class _Codec(NamedTuple):
-    """The wire type of a value, and its conversion to the bytes after the tag and from `decode_message`'s result."""
+    """A field type's wire format. `encode` returns the bytes after the tag; `decode` takes a `WireValue`."""
 
     wire_type: int
     encode: Callable[[Any], bytes]
@@ -104,7 +104,7 @@ def _compile_fields(message_type: type) -> tuple[_Field, ...]:
 def _select_codec(value_type: type) -> _Codec:
     if value_type in _SCALARS:
         return _SCALARS[value_type]
-    return _Codec(2, lambda message: _delimit(encode_message(message)), partial(_decode_fields, value_type))
+    return _Codec(2, lambda message: _prefix_length(encode_message(message)), partial(_decode_fields, value_type))
 
 
 def _build_entry_codec(key: _Codec, value: _Codec) -> _Codec:
@@ -112,7 +112,7 @@ def _build_entry_codec(key: _Codec, value: _Codec) -> _Codec:
     key_tag, value_tag = bytes([8 | key.wire_type]), bytes([16 | value.wire_type])
 
     def encode(entry: tuple[Any, Any]) -> bytes:
-        return _delimit(key_tag + key.encode(entry[0]) + value_tag + value.encode(entry[1]))
+        return _prefix_length(key_tag + key.encode(entry[0]) + value_tag + value.encode(entry[1]))
 
     def decode(data: bytes) -> tuple[Any, ...]:
         values = decode_message(_require_bytes(data))
@@ -134,7 +134,7 @@ def _encode_varint(value: int) -> bytes:
     return bytes(encoded)
 
 
-def _delimit(data: bytes) -> bytes:
+def _prefix_length(data: bytes) -> bytes:
     return _encode_varint(len(data)) + data
 
 
@@ -161,8 +161,10 @@ def _decode_double(value: object) -> float:
 
 
 _SCALARS: Final[dict[type, _Codec]] = {
-    str: _Codec(2, lambda text: _delimit(text.encode(errors="replace")), lambda data: _require_bytes(data).decode()),
-    bytes: _Codec(2, _delimit, _require_bytes),
+    str: _Codec(
+        2, lambda text: _prefix_length(text.encode(errors="replace")), lambda data: _require_bytes(data).decode()
+    ),
+    bytes: _Codec(2, _prefix_length, _require_bytes),
     bool: _Codec(0, _encode_varint, lambda value: bool(_require_number(value))),
     int: _Codec(0, _encode_varint, _decode_signed),
     float: _Codec(1, struct.Struct("<d").pack, _decode_double),

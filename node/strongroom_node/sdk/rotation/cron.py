@@ -11,7 +11,7 @@ from typing import Final
 from cronsim import CronSim, CronSimError
 
 WINDOW_SECONDS_MIN: Final = 3600
-"""A shorter window could be missed entirely while a node or the external system is down."""
+"""Minimum rotation window. A shorter one could be missed entirely while a node or the external system is down."""
 
 LINE_CHARACTERS_MAX: Final = 256
 

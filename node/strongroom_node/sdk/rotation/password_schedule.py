@@ -35,7 +35,7 @@ from strongroom_storage.transaction import Transaction
 PERIOD_SECONDS_MIN: Final = 5
 
 RESUME_DELAY_SECONDS: Final = 60.0
-"""Upper bound on a rotation request. If the node fails during the request, a task resumes after this delay."""
+"""The delay after which a task resumes a rotation whose node failed. It exceeds the duration of a rotation request."""
 
 ROTATION_WAIT_SECONDS: Final = 2.0
 """How long a read waits for a rotation in progress, which usually takes milliseconds."""
@@ -162,7 +162,7 @@ class RotationScheduler(Generic[R]):
     def put(self, engine: Engine, tx: Transaction, name: str, record: R | None) -> None:
         """Write a record and schedule its rotation, or delete both if `record` is None.
 
-        If its password has never been set, the caller should rotate it next. The task does so if the caller cannot.
+        If its password has never been set, the caller should start a rotation next. If that fails, the task retries.
         """
         key = self._get_key(name)
         self._records.put(tx, key, self._records.get(tx, key), record)
@@ -173,7 +173,7 @@ class RotationScheduler(Generic[R]):
             engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, record))
 
     async def replace_existing(self, engine: Engine, name: str, record: R | None) -> None:
-        """Commit `put` if the record still exists: to delete it, or to revert a write whose rotation was rejected."""
+        """Replace or delete a record if it still exists, for example to revert a write whose rotation was rejected."""
         with engine.view.transaction() as tx:
             if self._records.get(tx, self._get_key(name)) is not None:
                 self.put(engine, tx, name, record)
@@ -198,7 +198,7 @@ class RotationScheduler(Generic[R]):
         await tx.commit()
 
     async def run_task(self, rotate: Callable[[E, str], Awaitable[object]], engine: E, name: str) -> float | None:
-        """Run a due rotation, and return the time of the next. One that missed its window waits for the next window."""
+        """Run a due rotation, and return the next due time. A rotation that missed its window waits for the next."""
         record = self._records.get(engine.view, self._get_key(name))
         if record is None:
             return None

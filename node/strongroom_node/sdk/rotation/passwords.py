@@ -94,7 +94,7 @@ def compute_next_step(
         return Passwords(given=rotated_account, other=passwords.other and passwords.given, changed_at=now), Step.END
     if completed is Step.LOG_IN and not was_set:
         return passwords, Step.SET
-    # A password that the system accepted stays. One that it rejected is discarded: each login with it would count
+    # A password that was set stays pending. A rejected password is discarded: each login with it would count
     # towards a lockout, and a corrected password policy could not replace it.
     pending_password = passwords.next if completed is Step.LOG_IN else ""
     return msgspec.structs.replace(passwords, next=pending_password, refusals=passwords.refusals + 1), Step.GIVE_UP
@@ -110,7 +110,7 @@ class RotationTarget(Protocol):
         """Store `after`, or raise if the stored record is no longer `before`."""
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change the password. PasswordRejected discards it, so raise that only if the account does not have it.
+        """Change the password. Raise PasswordRejected, which discards it, only if the account does not have it.
 
         In a resumed rotation, an earlier attempt may have set the password that the system now rejects.
         """

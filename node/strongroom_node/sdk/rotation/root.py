@@ -6,7 +6,7 @@ node may stop after any step: a task resumes from the stored record.
 
 An engine subclasses `RootRotation` with the calls of its cloud, keeps one instance as `root_rotation`, lists `TASKS`
 in its type, and awaits `engine.root_rotation.rotate()` in the handler of `rotate-root`. With `overlap_seconds`, its
-type's `tear_down` must also await the one in this module.
+type's `tear_down` must also await this module's `tear_down`.
 """
 
 import asyncio
@@ -86,7 +86,7 @@ class RootRotation(ABC, Generic[Change]):
 
     @abstractmethod
     def configure_new_key(self, tx: Transaction, change: Change) -> None:
-        """Write the new key to the configuration, if the transaction still finds the old one there."""
+        """Write the new key to the configuration, if the configuration in `tx` still has the old key."""
 
     @abstractmethod
     async def delete_key(self, change: Change, key: RootKey) -> None:
@@ -126,7 +126,9 @@ class RootRotation(ABC, Generic[Change]):
                 change = self._pending.get(self.view)
                 if change is None or await self.has_new_key(change):
                     raise
-                await self._clear(change, RootKey.NEW, LOST_KEY_SECONDS if self.overlap_seconds else 0.0)
+                await self._clear_pending_rotation(
+                    change, RootKey.NEW, LOST_KEY_SECONDS if self.overlap_seconds else 0.0
+                )
 
     async def run_deletion(self, name: str) -> None:
         """Delete a key whose deletion was scheduled, unless an operator has configured that key since."""
@@ -146,7 +148,7 @@ class RootRotation(ABC, Generic[Change]):
         """
         async with self.lock:
             if (pending := self._pending.get(self.view)) is not None:
-                await self._clear(pending, self._select_unneeded_key(pending), LOST_KEY_SECONDS)
+                await self._clear_pending_rotation(pending, self._select_unneeded_key(pending), LOST_KEY_SECONDS)
         for name, change in self._deletions.all(self.view).items():
             try:
                 await self.run_deletion(name)
@@ -181,13 +183,13 @@ class RootRotation(ABC, Generic[Change]):
         if not self.overlap_seconds:
             await self.system.require_active()
             await self.delete_key(change, unneeded_key)
-        await self._clear(change, unneeded_key, self.overlap_seconds)
+        await self._clear_pending_rotation(change, unneeded_key, self.overlap_seconds)
 
     def _select_unneeded_key(self, change: Change) -> RootKey:
-        """Return the key to delete. It is the new one unless that is configured: an operator may have set another."""
+        """Return the key to delete: the old key if the new key is configured, and otherwise the new key."""
         return RootKey.OLD if self.find_configured_key(change) is RootKey.NEW else RootKey.NEW
 
-    async def _clear(self, change: Change, unneeded_key: RootKey, delay_seconds: float) -> None:
+    async def _clear_pending_rotation(self, change: Change, unneeded_key: RootKey, delay_seconds: float) -> None:
         """Delete the pending record. With a delay, also schedule the deletion of the unneeded key."""
         with self.view.transaction() as tx:
             if self._pending.get(tx) == change:

@@ -1,7 +1,7 @@
 """Scheduled root rotation: `rotation_period`, or `rotation_schedule` with `rotation_window`, in a configuration.
 
 An engine with a `root_rotation` (see `sdk/rotation/root.py`) stores a `RootSchedule` in its configuration, exposes it
-as `root_schedule`, declares `FIELDS`, lists `TASK` in its type, and calls `schedule_root_rotation` when it writes it.
+as `root_schedule`, declares `FIELDS`, lists `TASK` in its type, and calls `schedule_root_rotation` on every write.
 """
 
 from itertools import pairwise
@@ -21,9 +21,9 @@ from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 
 PERIOD_SECONDS_MIN: Final = 600
-"""A replaced key remains for ten minutes, so a shorter period would accumulate keys up to the cloud's limit."""
+"""Minimum rotation period. A replaced key remains for ten minutes, so keys would pile up with a shorter period."""
 INTERVALS_CHECKED: Final = 12
-"""Covers the weekend of a daily schedule, and every month of a monthly one."""
+"""How many upcoming intervals are compared. Enough for a daily schedule's weekend, or a year of a monthly one."""
 
 FIELDS: Final[dict[str, Field]] = {
     "rotation_period": Duration("Interval between root rotations, at least ten minutes; 0 for none."),

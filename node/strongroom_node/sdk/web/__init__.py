@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 RESPONSE_TIMEOUT_SECONDS: Final = 10.0
-"""The response timeout. A healthy service needs a fraction of it, and a client is waiting."""
+"""The response timeout. It is short because a client is waiting, and a healthy service responds much sooner."""
 
 RESPONSE_BYTES_MAX: Final = 1 << 20
 """The largest response that is read: far above any key set, group list or token review."""
@@ -154,7 +154,7 @@ class WebClient:
 
 
 send_request: Final = WebClient(is_pooled=False).send_request
-"""Send one request over a new connection, for callers that send few; see `WebClient.send_request`."""
+"""Send one request over a new connection, for callers that rarely send any; see `WebClient.send_request`."""
 
 
 keep_released_names(

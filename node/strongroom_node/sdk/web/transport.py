@@ -1,4 +1,4 @@
-"""The part of `sdk.web` that needs aiohttp. It is imported on first use, as that takes a third of a node's startup."""
+"""The part of `sdk.web` that needs aiohttp. It is imported on first use, which shortens a node's startup by a third."""
 
 import asyncio
 import os
@@ -77,7 +77,7 @@ def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.Clie
 
 
 def open_pooled_session() -> aiohttp.ClientSession:
-    """Open a session for many requests. `sdk.web` limits their number, so none waits for a connection here."""
+    """Open a session for many requests. The pool is unlimited, because `sdk.web` limits in-flight requests."""
     return open_session(aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_CONNECTION_SECONDS))
 
 

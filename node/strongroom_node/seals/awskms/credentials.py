@@ -1,4 +1,4 @@
-"""The credentials for AWS KMS: the stanza's keys, a role assumed with them or with a web identity, or the SDK's own."""
+"""AWS KMS credentials: the stanza's keys, a role assumed with them or with a web identity, or the default chain."""
 
 import time
 from collections.abc import Callable
@@ -15,7 +15,7 @@ _REFRESH_MARGIN_SECONDS: Final = 300.0
 """Assume the role again this long before its credentials expire, to allow for clock skew and call latency."""
 
 _TOKEN_BYTES_MAX: Final = 64 << 10
-"""Larger than the largest web identity token that STS accepts."""
+"""Maximum bytes read from the web identity token file: more than the largest token that STS accepts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,16 +35,16 @@ class KMSCredentialProvider:
         self._now = now
         self._assumed_role: _AssumedRole | None = None
 
-    async def get_client_arguments(self, connection: dict[str, Any]) -> dict[str, str]:
+    async def get_client_arguments(self, client_options: dict[str, Any]) -> dict[str, str]:
         """Return the credential arguments for `create_client`; empty to use the SDK's default credential chain.
 
-        `connection` holds the other client arguments. Raises SealRefused, and propagates AWS and SDK errors.
+        `client_options` holds the other client arguments. Raises SealRefused, and propagates AWS and SDK errors.
         """
         settings = self._settings
         if not settings.role_arn:
             return self._get_configured_keys()
         if self._assumed_role is None or self._assumed_role.expires_at - self._now() < _REFRESH_MARGIN_SECONDS:
-            self._assumed_role = await self._assume_role(connection)
+            self._assumed_role = await self._assume_role(client_options)
         return self._assumed_role.arguments
 
     def _get_configured_keys(self) -> dict[str, str]:
@@ -54,7 +54,7 @@ class KMSCredentialProvider:
         configured_keys = {"aws_access_key_id": settings.access_key, "aws_secret_access_key": settings.secret_key}
         return configured_keys | ({"aws_session_token": settings.session_token} if settings.session_token else {})
 
-    async def _assume_role(self, connection: dict[str, Any]) -> _AssumedRole:
+    async def _assume_role(self, client_options: dict[str, Any]) -> _AssumedRole:
         settings = self._settings
         role = {"RoleArn": settings.role_arn, "RoleSessionName": settings.role_session_name}
         if settings.web_identity_token_file:
@@ -62,13 +62,13 @@ class KMSCredentialProvider:
             from botocore import UNSIGNED  # noqa: PLC0415 -- the SDK loads on use
 
             token = _read_token(settings.web_identity_token_file)
-            unsigned_connection = connection | {
-                "config": connection["config"].merge(AioConfig(signature_version=UNSIGNED))
+            unsigned_options = client_options | {
+                "config": client_options["config"].merge(AioConfig(signature_version=UNSIGNED))
             }
-            async with self._session.create_client("sts", **unsigned_connection) as client:
+            async with self._session.create_client("sts", **unsigned_options) as client:
                 response = await client.assume_role_with_web_identity(**role, WebIdentityToken=token)
         else:
-            async with self._session.create_client("sts", **connection, **self._get_configured_keys()) as client:
+            async with self._session.create_client("sts", **client_options, **self._get_configured_keys()) as client:
                 response = await client.assume_role(**role)
         credentials = response["Credentials"]
         arguments = {

@@ -48,7 +48,7 @@ class AWSKeyService:
         """Encrypt a data key. Raises SealUnavailable or SealRefused.
 
         The result's key ID is the ARN of the key itself, even if an alias is configured. Pointing the alias at another
-        key therefore makes earlier blobs not current.
+        key therefore makes `is_current` false for earlier blobs.
         """
         response = await self._call_kms(
             "Encrypt", KeyId=self._settings.key_id, Plaintext=data_key, EncryptionContext=ENCRYPTION_CONTEXT
@@ -95,10 +95,10 @@ class AWSKeyService:
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 region = await self._resolve_region()
-                connection = {"region_name": region, "config": AioConfig(**_ATTEMPT_CONFIG)}
-                credentials = await self._credentials.get_client_arguments(connection)
+                client_options = {"region_name": region, "config": AioConfig(**_ATTEMPT_CONFIG)}
+                credentials = await self._credentials.get_client_arguments(client_options)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
-                async with self._session.create_client("kms", **connection, **credentials, **endpoint) as client:
+                async with self._session.create_client("kms", **client_options, **credentials, **endpoint) as client:
                     call = {"Encrypt": client.encrypt, "Decrypt": client.decrypt, "DescribeKey": client.describe_key}
                     response: dict[str, Any] = await call[operation](
                         KeyId=replace_arn_region(KeyId, region), **parameters

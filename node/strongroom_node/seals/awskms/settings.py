@@ -65,7 +65,7 @@ def parse_arn_account(key: str) -> str:
 
 
 def replace_arn_region(key: str, region: str) -> str:
-    """Return a key's ARN in a region. Each replica of a multi-Region key has its own ARN."""
+    """Return the ARN of a multi-Region key's replica in `region`. Return any other key ID unchanged."""
     components = key.split(":")
     if len(components) == 6 and components[5].startswith("key/mrk-"):
         components[3] = region

@@ -21,7 +21,7 @@ CALL_TIMEOUT_SECONDS: Final = 30.0
 ALGORITHM: Final = "RSA-OAEP-256"
 
 _VERSION: Final = re.compile(r"[0-9A-Za-z]{1,64}")
-_LOGIN_CODE: Final = re.compile(r"AADSTS\d+")
+_LOGIN_ERROR_CODE: Final = re.compile(r"AADSTS\d+")
 _INVALID_RESPONSE: Final = "the response is not a valid Key Vault response"
 _log = structlog.get_logger("seal")
 
@@ -41,7 +41,7 @@ class AzureKeyService:
         """Wrap a data key with the key's latest version. Raises SealUnavailable or SealRefused."""
         async with _translate_errors():
             version = await self._fetch_latest_version()
-            return WrappedKey(version, await self._use_key(version, "wrap", data_key))
+            return WrappedKey(version, await self._call_key_operation(version, "wrap", data_key))
 
     async def decrypt(self, wrapped: WrappedKey) -> bytes:
         """Unwrap a data key. Raises UnwrapFailed, SealUnavailable or SealRefused."""
@@ -49,11 +49,11 @@ class AzureKeyService:
             raise UnwrapFailed("the stored key was not wrapped by Azure Key Vault")
         async with _translate_errors():
             try:
-                return await self._use_key(wrapped.key_id, "unwrap", wrapped.ciphertext)
+                return await self._call_key_operation(wrapped.key_id, "unwrap", wrapped.ciphertext)
             except CloudError as error:
                 if error.status not in {400, 404}:
                     raise
-                await self._fetch_latest_version()  # a deleted key can be recovered, so that must raise SealRefused
+                await self._fetch_latest_version()  # a deleted key is recoverable, so it must cause SealRefused
                 raise UnwrapFailed("the stored key was not wrapped by a version of this key, or was changed") from None
 
     async def run(self) -> None:
@@ -66,7 +66,7 @@ class AzureKeyService:
             raise SealUnavailable(_INVALID_RESPONSE)
         return version
 
-    async def _use_key(self, version: str, verb: str, value: bytes) -> bytes:
+    async def _call_key_operation(self, version: str, verb: str, value: bytes) -> bytes:
         response = await self._client.call_key_vault(
             "POST",
             f"{self._key_url}/{version}/{verb}key",
@@ -83,7 +83,7 @@ class AzureKeyService:
 
 @asynccontextmanager
 async def _translate_errors() -> AsyncIterator[None]:
-    """Raise seal errors. The seal status shows them without a token, so Azure's own message goes only to the log."""
+    """Translate failures into seal errors. The seal status is unauthenticated, so Azure's message is only logged."""
     try:
         async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
             yield
@@ -100,7 +100,7 @@ def _classify_error(error: RequestError) -> SealError:
     if isinstance(error, CloudError):
         return SealRefused(f"Key Vault rejected the call: {error.code if error.code.isalnum() else error.status}")
     if isinstance(error, SystemRejected):
-        code = _LOGIN_CODE.search(error.messages[0])
+        code = _LOGIN_ERROR_CODE.search(error.messages[0])
         return SealRefused("the login to Azure failed" + (f": {code[0]}" if code else ""))
     if isinstance(error, CloudThrottled):
         return SealUnavailable("Azure is throttling the calls")

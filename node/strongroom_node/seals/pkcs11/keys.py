@@ -58,7 +58,7 @@ class HSMKeyService:
         reference = replace(configured_key, mechanism=mechanism)
         if mechanism != RSA_OAEP:  # the private half of a pair may have another label or ID
             reference = replace(reference, id=key.id)
-        nonce = random_bytes(_get_nonce_bytes(mechanism)) if mechanism != RSA_OAEP else b""
+        nonce = random_bytes(_get_nonce_size(mechanism)) if mechanism != RSA_OAEP else b""
         return WrappedKey(reference.encode(), nonce + key.encrypt(data_key, **_build_parameters(reference, nonce)))
 
     def __repr__(self) -> str:
@@ -70,7 +70,7 @@ def _decrypt(session: Session, reference: KeyReference, ciphertext: bytes) -> by
     keys = _find_keys(session, reference, ObjectClass.PRIVATE_KEY)
     key = _select_key(keys, UnwrapFailed("the token does not contain the key that wrapped the stored key"))
     reference = replace(reference, mechanism=_choose_mechanism(reference, key))
-    nonce_size = _get_nonce_bytes(reference.mechanism)
+    nonce_size = _get_nonce_size(reference.mechanism)
     try:
         return bytes(key.decrypt(ciphertext[nonce_size:], **_build_parameters(reference, ciphertext[:nonce_size])))
     except DECRYPTION_ERRORS as error:
@@ -115,7 +115,7 @@ def _generate_key(session: Session, reference: KeyReference) -> Any:
     )
 
 
-def _get_nonce_bytes(mechanism: int) -> int:
+def _get_nonce_size(mechanism: int) -> int:
     return {RSA_OAEP: 0, AES_GCM: 12}.get(mechanism, 16)
 
 

@@ -1,4 +1,4 @@
-"""Sessions with a PKCS#11 token, for the seal and external keys. Each call opens its own, so it survives a restart."""
+"""Sessions with a PKCS#11 token, for the seal and external keys. A session per call tolerates HSM restarts."""
 
 import asyncio
 import ctypes
@@ -18,7 +18,7 @@ from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 T = TypeVar("T")
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
-"""Covers a login and one operation. A smart card needs a few seconds."""
+"""Timeout for a login and one operation. A smart card needs a few seconds."""
 
 MECHANISM_ERRORS: Final = (
     pkcs11.ArgumentsBad,
@@ -36,7 +36,7 @@ DECRYPTION_ERRORS: Final = (
 )
 _PIN_ERRORS: Final = (pkcs11.PinExpired, pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange, pkcs11.PinLocked)
 
-_retained_ids: Final[set[int]] = set()
+_retained_library_ids: Final[set[int]] = set()
 _libraries: Final[dict[str, tuple[str, threading.Lock]]] = {}
 """The first spelling of each library's path, and the lock that serializes its calls, by real path.
 
@@ -132,10 +132,10 @@ def _load_library(path: str) -> Any:
         library = pkcs11.lib(path)
     except PKCS11Error as error:
         raise SealUnavailable(f"lib cannot be loaded or initialized: {get_error_name(error)}") from None
-    if id(library) not in _retained_ids:
+    if id(library) not in _retained_library_ids:
         # Never release the object: its destructor calls into the library, which would block the exit if the HSM hangs.
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(library))
-        _retained_ids.add(id(library))
+        _retained_library_ids.add(id(library))
     return library
 
 
@@ -150,7 +150,7 @@ class _FunctionList(ctypes.Structure):
 
 
 def _finalize_library(library: Any, path: str) -> None:
-    """Finalize through ctypes, which releases the GIL. python-pkcs11 holds it, so a hang would stop the node."""
+    """Finalize through ctypes, which releases the GIL. python-pkcs11 holds the GIL, so a hang would stop the node."""
     functions = ctypes.POINTER(_FunctionList)()
     if ctypes.CDLL(path).C_GetFunctionList(ctypes.byref(functions)) == 0:
         functions.contents.C_Finalize(None)

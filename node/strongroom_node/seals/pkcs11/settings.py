@@ -11,7 +11,7 @@ AES_CBC_PAD: Final = 0x1085
 AES_CBC: Final = 0x1082
 RSA_OAEP: Final = 0x0009
 MECHANISMS: Final = {"AES_GCM": AES_GCM, "AES_CBC_PAD": AES_CBC_PAD, "AES_CBC": AES_CBC, "RSA_PKCS_OAEP": RSA_OAEP}
-"""CBC needs no HMAC key here: a modified data key fails to open the envelope, which uses AES-GCM."""
+"""The supported mechanisms. CBC needs no HMAC key: a modified data key fails to open the AES-GCM envelope."""
 OAEP_HASHES: Final = ("sha1", "sha224", "sha256", "sha384", "sha512")
 
 _NO_HMAC_REASON: Final = "the envelope around the root key is already authenticated"
@@ -26,7 +26,7 @@ UNUSED_SETTINGS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class KeyReference:
-    """A key in the token, and how to use it. A mechanism of 0 is chosen by the key's type."""
+    """A key in the token, and how to use it. If `mechanism` is 0, the key's type determines the mechanism."""
 
     label: str
     id: bytes

@@ -10,10 +10,10 @@ from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
-"""A healthy server responds in milliseconds. The ceremony lock may be held during the call."""
+"""Timeout for one call, during which the ceremony lock may be held. A healthy server responds in milliseconds."""
 
 RESPONSE_BYTES_MAX: Final = 64 << 10
-"""About a hundred times the size of a real response."""
+"""Maximum response size: about a hundred times the size of a real response."""
 
 _ERROR_CHARACTERS_MAX: Final = 200
 _REDIRECT_STATUSES: Final = frozenset({301, 302, 307, 308})
@@ -45,7 +45,7 @@ class TransitOperationFailed(SealUnavailable):
 
 
 class TransitClient:
-    """The client of the seal and of external keys."""
+    """A client of a transit engine's server, used by the `transit` seal and by external keys."""
 
     def __init__(
         self, settings: TransitSettings, web: WebClient | None = None, bytes_max: int = RESPONSE_BYTES_MAX
@@ -62,7 +62,7 @@ class TransitClient:
     async def post(self, path: str, body: dict[str, Any]) -> TransitResponse:
         """Send a POST to a path below `/v1/`. Raises SealUnavailable, SealRefused or TransitRequestRejected.
 
-        Errors contain neither the address nor the token. Their cause is suppressed, because it might.
+        Errors contain neither the address nor the token. Their `__cause__` is suppressed, as it might contain either.
         """
         return await self._call(path, body)
 

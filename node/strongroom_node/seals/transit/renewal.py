@@ -10,7 +10,7 @@ from strongroom_node.seals.transit.client import TransitRequestRejected, Transit
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 RETRY_INTERVAL_SECONDS: Final = 10.0
-"""Renewal starts with a third of the TTL left, so even a one-minute token allows one retry."""
+"""Delay before a failed renewal is retried. With a third of the TTL left, even a one-minute token allows a retry."""
 
 _RENEWAL_DELAY_SECONDS_MIN: Final = 1.0
 _RENEWAL_TTL_FRACTION: Final = 2 / 3
@@ -55,7 +55,7 @@ class TransitTokenRenewer:
                 continue
             except (SealRefused, TransitRequestRejected) as error:
                 if was_renewed:
-                    log.error("seal token can no longer be renewed", reason=str(error))  # noqa: TRY400 -- no trace
+                    log.error("seal token can no longer be renewed", reason=str(error))  # noqa: TRY400 -- no traceback
                 else:
                     log.warning("seal token renewal rejected; not retrying", reason=str(error))
                 return
@@ -75,5 +75,5 @@ class TransitTokenRenewer:
 def _parse_lease(response: TransitResponse) -> tuple[float, bool]:
     """Return the token's TTL in seconds, and whether it is renewable."""
     auth = response.auth or {}
-    seconds = auth.get("lease_duration")
-    return (float(seconds) if isinstance(seconds, int) else 0.0), auth.get("renewable") is True
+    ttl_seconds = auth.get("lease_duration")
+    return (float(ttl_seconds) if isinstance(ttl_seconds, int) else 0.0), auth.get("renewable") is True

@@ -65,7 +65,7 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
 
 
 async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
-    """Return the risks of the first usable server. Raises DatabaseUnreachable if there is none."""
+    """Return the first usable server's settings that can lose writes. Raises DatabaseUnreachable if there is none."""
     reasons = []
     for server in range(dialect.server_count):
         try:

@@ -20,11 +20,11 @@ OPENSSL_VERSION_MIN: Final = (3, 5)
 
 _SUPPORTED_GROUPS_EXTENSION: Final = 10
 _SESSION_ID_OFFSET: Final = 5 + 4 + 2 + 32
-"""The record header, handshake header, version and random precede the session ID (RFC 8446, section 4.1.2)."""
+"""The session ID's offset: after the record header, handshake header, version and random (RFC 8446, section 4.1.2)."""
 
 
 def check_key_exchange(config: ServerConfig) -> Iterator[Finding]:
-    """Report where the group is available. Its absence is not a warning, as many supported systems lack it."""
+    """Report on which listeners X25519MLKEM768 is available. Many systems lack it, so that is no warning."""
     if X25519MLKEM768 in list_default_groups():
         text = "is available"
         if legacy_addresses := [

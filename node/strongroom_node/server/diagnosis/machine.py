@@ -18,7 +18,7 @@ from strongroom_storage import process_memory
 from strongroom_storage.memory_file import check_memory_files
 
 OPEN_FILES_MIN: Final = 4096
-"""Each client uses one descriptor. This is several times what 1,000 clients and the node itself need."""
+"""Minimum open file limit: several times what the node and 1,000 clients, with one descriptor each, need."""
 
 _NETWORK_FILE_SYSTEMS: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "glusterfs", "nfs", "nfs4", "smb3"})
 """Network file systems, where memory-mapped data may change or vanish under a running server."""
@@ -105,7 +105,7 @@ def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
 
 
 def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
-    """Check that the file of each `audit` stanza can be written or created, without doing either."""
+    """Check that the file of each `audit` stanza can be written or created. No file is modified."""
     for declaration in config.audit_devices:
         file_path = get_file_path(declaration.sink_options) if declaration.type == "file" else ""
         if not file_path:

@@ -15,13 +15,13 @@ from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 _TEMPLATE_STEPS_MAX: Final = 100_000
-"""Enough for a loop over thousands of list entries, and evaluated within a second."""
+"""Maximum evaluation steps of a template: enough to loop over thousands of list entries, in under a second."""
 
 _INPUT_KINDS: Final = frozenset({"env", "file"})
 
 
 class ValueEvaluator:
-    """Computes the fields of requests. Every method raises ConfigInvalid with a location, and without any value."""
+    """Computes the fields of requests. Errors are ConfigInvalid, with a location but no value, which may be secret."""
 
     def __init__(self, environ: Mapping[str, str]) -> None:
         self._environ = environ

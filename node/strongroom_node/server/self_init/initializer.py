@@ -32,7 +32,7 @@ _log = structlog.get_logger("server")
 
 
 class SelfInitializer:
-    """The initialization of one uninitialized node. From its creation on, the node rejects `sys/init`."""
+    """The initialization of one uninitialized node. Once this object exists, the node rejects `sys/init`."""
 
     def __init__(self, core: Core, config: ServerConfig, evaluator: ValueEvaluator) -> None:
         self._core = core
@@ -76,7 +76,7 @@ class SelfInitializer:
         return NodeState.CLAIMED if members else NodeState.EMPTY
 
     async def _wait_for_election(self) -> bool:
-        """Return True once this node is the founder, or False once it has joined. A database has its own election."""
+        """Return True once this node is the founder, or False once it has joined. Database storage skips this."""
         if not isinstance(self._core.store, RaftStore):
             return True
         while not self._key_store.is_initialized:

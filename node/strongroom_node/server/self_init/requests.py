@@ -22,7 +22,7 @@ from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_storage.crypto.entropy import random_uuid
 
 REQUEST_TIMEOUT_SECONDS: Final = 90.0
-"""The default `max_request_duration` of a listener."""
+"""Timeout for one request. It equals a listener's default `max_request_duration`."""
 
 _log = structlog.get_logger("server")
 

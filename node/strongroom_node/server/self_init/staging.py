@@ -32,7 +32,7 @@ from strongroom_storage.entry import FLAGS_OFFSET, RESERVED, TRANSACTION_BYTES_M
 from strongroom_storage.log import Operation
 
 STAGING_DIRECTORY: Final = "initialize"
-"""Below the storage directory: the temporary core's audit spool and, with Raft, its encrypted store."""
+"""The storage subdirectory that holds the temporary core's audit spool and, with Raft, its encrypted store."""
 
 AUDIT_TIMEOUT_SECONDS: Final = 10.0
 """How long the audit devices may take to receive the records: enough for a few attempts to connect."""
@@ -134,7 +134,7 @@ async def _configure_core(core: Core, requests: Sequence[InitialRequest], evalua
 
 
 async def _wait_for_audit_devices(manager: AuditManager) -> str:
-    """Wait until every device has all records, because the spool is deleted. Return the failures as text, or ""."""
+    """Wait until every device has all records, before the spool is deleted. Return the failures as text, or ""."""
     deadline = asyncio.get_running_loop().time() + AUDIT_TIMEOUT_SECONDS
     spool_end = manager.spool.end
     while True:

@@ -46,7 +46,7 @@ async def _request_report(target: JoinTarget) -> NodeReport | str:
 
 
 def check_stanzas(config: ServerConfig, evaluator: ValueEvaluator) -> None:
-    """Raise ConfigInvalid if the stanzas cannot run: without auto-unseal, a variable or a file."""
+    """Raise ConfigInvalid if the stanzas cannot run, because auto-unseal, a variable or a file is missing."""
     if not any(seal.type != "shamir" and not seal.disabled for seal in config.seals):
         raise ConfigInvalid(
             f"{config.initialize[0].location}: initialize needs an auto-unseal seal, because no operator would"
@@ -56,7 +56,7 @@ def check_stanzas(config: ServerConfig, evaluator: ValueEvaluator) -> None:
 
 
 async def require_stanzas_or_cluster(config: ServerConfig, evaluator: ValueEvaluator) -> None:
-    """Raise as `check_stanzas` does, unless there is a cluster to join. The stanzas' inputs may be gone by then."""
+    """Raise as `check_stanzas` does, unless there is a cluster to join: a joining node needs no stanza inputs."""
     try:
         check_stanzas(config, evaluator)
     except ConfigInvalid as error:

@@ -25,7 +25,7 @@ _EMBEDDING_PREFIXES: Final = (
     *(f"sys/leases/{action}/" for action in ("lookup", "renew", "revoke", "revoke-prefix", "revoke-force")),
     *(f"sys/{action}/" for action in ("renew", "revoke", "revoke-prefix", "revoke-force")),
 )
-"""Prefixes that are followed by another API path. Every `kv` command sends its secret's path to the first one."""
+"""Prefixes that are followed by another API path. Every `kv` command appends its secret's path to the first."""
 _KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
 """Paths whose errors name secrets."""
 
@@ -41,7 +41,7 @@ class AuditFilter:
         self._engine, self._request, self._patterns = engine, request, patterns
 
     async def select_patterns(self) -> tuple[str, ...]:
-        """Return the patterns for the nodes to search. Raises PermissionDenied if the caller's policies deny all."""
+        """Return the patterns for the nodes to search. Raises PermissionDenied if every pattern is denied."""
         self._is_root = (await load_caller(self._engine.components, self._request)).acl.is_root
         if self._is_root:
             return self._patterns
@@ -80,7 +80,7 @@ class AuditFilter:
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:
         """Return the paths that are denied, or that embed a denied path."""
         embedded_paths = {path: self._get_embedded_path(path) async for path in iter_in_slices(self._engine, paths)}
-        denied_paths = await self._check_paths({*embedded_paths, *embedded_paths.values()})
+        denied_paths = await self._find_denied_by_acl({*embedded_paths, *embedded_paths.values()})
         return {
             path
             for path, embedded_path in embedded_paths.items()
@@ -93,7 +93,7 @@ class AuditFilter:
         prefix = next(filter(relative.startswith, _EMBEDDING_PREFIXES), "")
         return path.removesuffix(relative) + relative.removeprefix(prefix)
 
-    async def _check_paths(self, paths: Iterable[str]) -> set[str]:
+    async def _find_denied_by_acl(self, paths: Iterable[str]) -> set[str]:
         """Return the denied paths. Each is checked in its namespace, where a group may add policies to the caller's."""
         engine, descendants = self._engine, self._engine.components.descendants
         by_namespace: dict[str, dict[str, str]] = {}

@@ -129,7 +129,7 @@ async def _merge_results(
 
 
 def _describe_caller(engine: "SystemEngine", access: Access) -> str:
-    """Describe a caller like `sys/leases/owners`. A display name starts with its auth mount, with `-` for `/`."""
+    """Describe a caller as `sys/leases/owners` does. A display name starts with its auth mount, with `-` for `/`."""
     descendants, name = engine.components.descendants, access.display_name
     mount_paths = [*engine.components.mounts.all()]
     if access.namespace:
@@ -189,7 +189,7 @@ def _select_device(engine: "SystemEngine", request: Request) -> str:
 
 
 def _expand_kv_v2_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
-    """Add the API paths of a KV v2 secret that is given as the `kv` commands name it."""
+    """Return the path and, if it names a KV v2 secret as the `kv` commands do, that secret's API paths."""
     namespace_id, relative = engine.components.descendants.locate(path)
     with suppress(NotFound), engine.components.descendants.keep_open(namespace_id) as components:
         for mount in components.mounts.all().values():

@@ -18,18 +18,18 @@ if TYPE_CHECKING:
 _CONFIG_FIELDS = ("retain", "path_prefix", "file_prefix", "storage_type", "local_max_space")
 
 
-def _get_schedules(engine: "SystemEngine") -> AutoSnapshots:
+def _get_auto_snapshots(engine: "SystemEngine") -> AutoSnapshots:
     return require_snapshot_support(engine).auto_snapshots
 
 
 async def list_configs(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the snapshot schedules."""
-    return listing(_get_schedules(engine).list_names())
+    return listing(_get_auto_snapshots(engine).list_names())
 
 
 async def read_config(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a snapshot schedule."""
-    schedule = _get_schedules(engine).get_schedule(str(request.get("name")))
+    schedule = _get_auto_snapshots(engine).get_schedule(str(request.get("name")))
     if schedule is None:
         return None
     return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _CONFIG_FIELDS}})
@@ -42,17 +42,17 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
         changes["interval"] = int(request.get("interval"))
     if not changes:
         raise BadRequest("no configuration fields were provided")
-    await _get_schedules(engine).configure(str(request.get("name")), changes)
+    await _get_auto_snapshots(engine).configure(str(request.get("name")), changes)
 
 
 async def delete_config(engine: "SystemEngine", request: Request) -> None:
     """Delete a snapshot schedule."""
-    await _get_schedules(engine).delete(str(request.get("name")))
+    await _get_auto_snapshots(engine).delete(str(request.get("name")))
 
 
 async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a schedule's latest result, its snapshot in progress and its next start time."""
-    schedules, name = _get_schedules(engine), str(request.get("name"))
+    schedules, name = _get_auto_snapshots(engine), str(request.get("name"))
     schedule = schedules.get_schedule(name)
     if schedule is None:
         return None
@@ -74,8 +74,8 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     )
 
 
-def _format_time(seconds: float) -> str:
-    return format_micros(micros(int(seconds))) if seconds else ""
+def _format_time(timestamp: float) -> str:
+    return format_micros(micros(int(timestamp))) if timestamp else ""
 
 
 _NAME = {"name": Text("Name of the schedule.")}

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the trusted CAs, oldest first, and the members that do not yet use a certificate from the latest."""
+    """Return the trusted CAs, oldest first, and the members whose certificate is not yet from the latest CA."""
     cluster = require_raft_cluster(engine)
     cas = cluster.ca_store.all
     latest_name = cas[-1].name

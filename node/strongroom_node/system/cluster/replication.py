@@ -33,10 +33,10 @@ TOKEN_TTL_SECONDS_MAX: Final = 7 * 24 * 3600.0
 KEEP_LOG_BYTES_MIN: Final = 1 << 20
 
 STALENESS_SECONDS_MIN: Final = 2.0
-"""The lag of an idle secondary's standby reaches 1.25 seconds."""
+"""The lowest allowed `max_staleness`. The lag of a standby on an idle secondary reaches 1.25 seconds."""
 
 CA_BYTES_MAX: Final = 48 << 10
-"""About 25 certificates. The CAs of all links must fit in one record."""
+"""Size limit of one link's CA bundle, about 25 certificates. The CAs of all links must fit in one record."""
 
 
 async def read_status(engine: "SystemEngine", _request: Request) -> Response:
@@ -45,7 +45,7 @@ async def read_status(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def read_combined_status(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the status of both of Vault's kinds of replication."""
+    """Return the status of DR replication and of performance replication, which is always disabled."""
     return Response(data={"dr": await engine.core.replication.read_status(), "performance": {"mode": "disabled"}})
 
 
@@ -69,7 +69,7 @@ async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Res
     ttl: float = request.get("ttl")
     if not 1 <= ttl <= TOKEN_TTL_SECONDS_MAX:
         raise BadRequest("ttl must be between 1 second and 7 days")
-    access = await _parse_access(request, "secondary_api_addr")
+    access = await _parse_peer_access(request, "secondary_api_addr")
     token = await activation.issue_token(engine.core.replication.context, request.get("id", ""), ttl, access)
     return Response(
         wrap_info=WrapInfo(token, "", int(ttl), format_micros(micros(engine.components.now())), request.path)
@@ -83,7 +83,7 @@ async def revoke_secondary(engine: "SystemEngine", request: Request) -> None:
 
 async def enable_secondary(engine: "SystemEngine", request: Request) -> None:
     """Make this cluster a secondary."""
-    service, access = engine.core.replication, await _parse_access(request, "primary_api_addr")
+    service, access = engine.core.replication, await _parse_peer_access(request, "primary_api_addr")
     await activation.enable_secondary(
         service.context, service.client, request.get("token", ""), access, is_forced=request.get("force")
     )
@@ -91,7 +91,7 @@ async def enable_secondary(engine: "SystemEngine", request: Request) -> None:
 
 async def update_primary(engine: "SystemEngine", request: Request) -> None:
     """Follow the primary that issued an activation token."""
-    service, access = engine.core.replication, await _parse_access(request, "primary_api_addr")
+    service, access = engine.core.replication, await _parse_peer_access(request, "primary_api_addr")
     await activation.update_primary(
         service.context, service.client, request.get("token", ""), access, is_forced=request.get("force")
     )
@@ -136,14 +136,14 @@ async def delete_operation_token(engine: "SystemEngine", request: Request) -> No
     await engine.core.replication.gate.revoke_operation_token(request.token)
 
 
-def _create_ceremony_handler(method: str, *, is_share: bool = False) -> Handler:
+def _create_ceremony_handler(method: str, *, submits_key_share: bool = False) -> Handler:
     async def handle(engine: "SystemEngine", request: Request) -> Response | None:
         service, request.wrap_ttl = engine.core.replication, 0.0
         require_secondary(service.store.state)
         body = {**request.data, **request.fields} if method == "POST" else None
         is_authorized = await authorize_step(engine, request, CeremonyFamily.GENERATE_OPERATION_TOKEN)
         step = endpoints.CeremonyRequest(method, body, is_authorized)
-        handler = endpoints.handle_token_update if is_share else endpoints.handle_token_attempt
+        handler = endpoints.handle_token_update if submits_key_share else endpoints.handle_token_attempt
         response = await handler(service.operation_tokens, step)
         return None if response is None else Response(data=response, flat=True)
 
@@ -175,7 +175,7 @@ def _parse_keep_log_bytes(request: Request) -> int | None:
     return keep_log_bytes
 
 
-async def _parse_access(request: Request, address_field: str) -> PeerAccess:
+async def _parse_peer_access(request: Request, address_field: str) -> PeerAccess:
     address = request.get(address_field, "")
     try:
         address = address and parse_base_url(address)
@@ -351,7 +351,7 @@ PATHS: Final = (
     Path(
         "replication/dr/secondary/generate-operation-token/update",
         fields=SHARE_FIELDS,
-        update=_create_ceremony_handler("POST", is_share=True),
+        update=_create_ceremony_handler("POST", submits_key_share=True),
         unauthenticated=True,
         arbitrary=True,
         unaudited_fields=SECRET_FIELDS,

@@ -48,7 +48,7 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
 
 
 async def verify_snapshot(engine: "SystemEngine", request: Request) -> Response:
-    """Verify the snapshot in the request body. A bad snapshot is a result, not an error."""
+    """Verify the snapshot in the request body. A bad snapshot gets the verdict `bad`, not an error response."""
     verifier = require_snapshot_support(engine).verifier
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")

@@ -38,7 +38,7 @@ class TokenEventAccess:
         self._fields = {} if request.declaration is None else request.declaration.fields
 
     def authorize(self) -> Callable[[Event], bool]:
-        """Return the check for events. Raises PermissionDenied or NamespaceLocked if the caller could not subscribe."""
+        """Return a predicate for visible events. Raises PermissionDenied or NamespaceLocked if access was lost."""
         try:
             rules = self._get_rules(self._namespace_id)
         except NotFound:
@@ -56,7 +56,7 @@ class TokenEventAccess:
             if acl.is_root or not path:
                 return acl.is_root
             spelling = router.find_spelling(path)
-        except (NotFound, NamespaceLocked, PermissionDenied):  # or the namespace is not a descendant
+        except (NotFound, NamespaceLocked, PermissionDenied):  # also if the namespace is not a descendant
             return False
         if spelling is not None:
             if acl.list_slow_spellings(spelling):

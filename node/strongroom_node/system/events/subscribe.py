@@ -18,7 +18,7 @@ POSITION_HEADER: Final = "X-Strongroom-Event-Position"
 
 NAMESPACE_PATTERNS_MAX: Final = 16
 PATTERN_CHARACTERS_MAX: Final = 1024
-"""The total length of the type and the namespace patterns, which are matched against every event."""
+"""Limit on the total length of the event type and the namespace patterns, which are matched against every event."""
 
 
 async def subscribe(engine: "SystemEngine", request: Request) -> Response:

@@ -42,10 +42,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 WAIT_SECONDS_MAX: Final = 600.0
-"""Bounds how long a watch can hold its slot after its token expires."""
+"""The longest `wait`. It bounds how long a watch can hold its slot after its token expires."""
 
 BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
-"""Enough for the maximum number of the longest paths, plus their indexes and JSON escapes."""
+"""Size limit of the request body: the maximum number of the longest paths, plus their indexes and JSON escapes."""
 
 NAMESPACES_MAX: Final = 16
 """Maximum namespaces that one watch may span. A check may have to open each, which takes a millisecond."""
@@ -64,7 +64,7 @@ class _Query(NamedTuple):
     """For each namespace ID, a map from the requested path or lease ID to its namespace-relative form."""
     leases: frozenset[str]
     uncounted: set[str]
-    """The paths that the first check counts as used, if they are KV secrets."""
+    """The paths not yet recorded in the usage counters. The first check records those that are KV secrets."""
 
     def __repr__(self) -> str:
         return f"<Query from {self.address}>"
@@ -130,7 +130,7 @@ async def _compute_watch_result(
 ) -> Result | None:
     """Compute the result from the current state and the token's current permissions.
 
-    Each slice looks up the token and its policies again, so that it reports no write that follows a revocation.
+    The token and its policies are looked up again after each yield, so that no write after a revocation is reported.
     """
     current: dict[str, int | str] = dict.fromkeys(query.previous, _UNWATCHABLE)
     remaining_keys = KEYS_MAX
@@ -159,7 +159,7 @@ def _read_indexes(
     remaining_keys: int,
     pacer: Pacer,
 ) -> int:
-    """Move one slice of a namespace's names from `pending` to `current`, and return what remains of the budget.
+    """Read the indexes of `pending` names into `current` until the pacer is due. Return the new `remaining_keys`.
 
     Raises PolicyNotCompiled.
     """
@@ -190,7 +190,7 @@ def _read_indexes(
 def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str) -> int | str:
     """Return 1 for a valid lease of the token, and 0 once it is revoked or has expired.
 
-    The record's own index would also wake the client for each of its renewals.
+    The index of the lease's record is not used, because each renewal would wake the client.
     """
     lease = components.leases.get(lease_id) if len(lease_id) <= PATH_LENGTH_MAX else None
     if lease is None:

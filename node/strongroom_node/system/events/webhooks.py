@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 WEBHOOKS_MAX: Final = 16
-"""The active node decodes and matches every event once for each webhook."""
+"""Maximum webhooks per cluster. The active node decodes and matches every event once for each webhook."""
 PATTERNS_MAX: Final = 64
 URL_CHARACTERS_MAX: Final = 4096
 OVERLAP_SECONDS_DEFAULT: Final = 86_400
@@ -59,10 +59,10 @@ def validate_url(url: str) -> None:
         raise BadRequest("url must be an https URL, or an http URL of a loopback address")
 
 
-def _update_webhook(before: Webhook | None, request: Request) -> Webhook:
+def _build_updated_webhook(before: Webhook | None, request: Request) -> Webhook:
     """Apply the fields that a request has, and validate the result. Raises BadRequest."""
-    webhook = apply_request_fields(before or Webhook(id=random_uuid(), key=_select_key(request)), request)
-    if before is not None and request.get("secret") and _select_key(request) != before.key:
+    webhook = apply_request_fields(before or Webhook(id=random_uuid(), key=_parse_or_generate_key(request)), request)
+    if before is not None and request.get("secret") and _parse_or_generate_key(request) != before.key:
         raise BadRequest("to change the secret of an existing webhook, write it to rotate-secret")
     validate_url(webhook.url)
     if not webhook.event_types:
@@ -73,7 +73,7 @@ def _update_webhook(before: Webhook | None, request: Request) -> Webhook:
     return webhook
 
 
-def _select_key(request: Request) -> bytes:
+def _parse_or_generate_key(request: Request) -> bytes:
     return parse_secret(secret) if (secret := request.get("secret")) else random_bytes(KEY_BYTES)
 
 
@@ -89,11 +89,12 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
             await engine.system.run_blocking(create_tls_context, ca_cert)
         except ValueError:
             raise BadRequest("ca_cert must contain PEM-encoded certificates") from None
-    _update_webhook(CONFIGS.get(service.store.view, name), request)  # a rejected request must not start the recording
+    # Validate first, because a rejected request must not start the recording.
+    _build_updated_webhook(CONFIGS.get(service.store.view, name), request)
     await log.start_recording()  # also rejects a cluster with older nodes, which would not record or send
     with service.store.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
-        webhook = _update_webhook(before, request)
+        webhook = _build_updated_webhook(before, request)
         if before is None:
             if len(CONFIGS.names(tx)) >= WEBHOOKS_MAX:
                 raise BadRequest(f"a cluster can have at most {WEBHOOKS_MAX} webhooks")
@@ -128,7 +129,7 @@ async def delete_webhook(engine: "SystemEngine", request: Request) -> None:
 
 async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | None:
     """Replace the secret. The previous one also signs during the overlap, so that the receiver can switch later."""
-    name, key, service = CONFIGS.key(request), _select_key(request), engine.core.webhooks
+    name, key, service = CONFIGS.key(request), _parse_or_generate_key(request), engine.core.webhooks
     overlap = request.get("overlap")
     with service.store.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
@@ -151,7 +152,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     webhook = store.get_webhook(CONFIGS.key(request))
     if webhook is None or (state := STATES.get(store.view, webhook.settings.id)) is None:
         return None
-    oldest_event = store.get_first(webhook.settings.id, state)
+    oldest_event = store.get_oldest_event(webhook.settings.id, state)
     times = {
         "oldest_queued_time": oldest_event.event.time if oldest_event else 0.0,
         "last_success_time": state.last_success,

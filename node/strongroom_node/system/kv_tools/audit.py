@@ -12,7 +12,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.kv_tools.location import KVCaller
 
 BATCH_ENTRIES: Final = 128
-"""Entries that are built without yielding, in about 4 ms, and that share one sync of the spool."""
+"""Audit entries per batch. A batch is built without yielding, in about 4 ms, and shares one sync of the spool."""
 
 
 class SecretAccess(NamedTuple):

@@ -1,7 +1,7 @@
 """`sys/import`: the writes of `operator import` that keep another server's version numbers, timestamps and IDs.
 
-Each request writes one object that its path names, so each has its own audit records. It needs `sudo` here, and the
-capabilities of the ordinary write too: a `deny` on a secret also applies to an import.
+Each request writes one object that its path names, so each has its own audit records. The caller needs `sudo` on the
+import path, and the capabilities of the ordinary write: a `deny` on a secret also applies to an import.
 """
 
 import re
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 OBJECT_BYTES_MAX: Final = 7 << 20
-"""One object is one transaction, of at most 8 MiB. The CLI sends a longer history in several requests."""
+"""Size limit of an object, which must fit an 8 MiB transaction. The CLI splits a longer history across requests."""
 
 _FINGERPRINT_KEY_PURPOSE: Final = b"import state fingerprints "
 _ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
@@ -54,7 +54,7 @@ async def _authorize(
         raise deny_request(request)
 
 
-async def read_support(engine: "SystemEngine", _request: Request) -> Response:
+async def read_supported_features(engine: "SystemEngine", _request: Request) -> Response:
     """Return the supported mount types and other server properties that planning an import needs."""
     components = engine.components
     return Response(
@@ -162,7 +162,7 @@ _IDENTITY_FIELDS: Final[dict[str, Field]] = {
 PATHS: Final = (
     Path(
         "import",
-        read=read_support,
+        read=read_supported_features,
         sudo=True,
         in_namespaces=True,
         response_fields={

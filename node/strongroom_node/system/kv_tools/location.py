@@ -16,7 +16,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.entry import KEY_BYTES_MAX
 
 PATH_CHARACTERS_MAX: Final = 1024
-"""Above the longest mount path plus the longest name."""
+"""Length limit of a path in a request. It exceeds the longest mount path plus the longest secret name."""
 
 _LIST_PAGE_SIZE: Final = 256
 
@@ -47,7 +47,7 @@ class KVLocation:
         return name.startswith(self.name) if self.is_folder else name == self.name
 
     def create_filter(self, acl: ACL) -> SecretFilter:
-        """Create a filter that shows the secrets which an ACL could find from here by listing."""
+        """Create a filter that shows the secrets which the ACL could discover by listing from this location."""
         return SecretFilter(acl, self.engine.mount.path, is_versioned=True, start=self.name, needs_all_listings=True)
 
     def iter_names(self, after: str = "") -> Iterator[str]:

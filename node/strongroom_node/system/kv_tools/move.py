@@ -1,7 +1,7 @@
 """`sys/move`: move or copy a KV v2 secret or folder, with all versions, in one transaction.
 
-A scan in slices first authorizes and checks every secret. The transaction then rereads each record, so it moves what
-was written in the meantime, and fails if a secret was added or removed. See ADR 0032.
+A scan that yields to other requests first authorizes and checks every secret. The transaction then rereads each
+record, so it includes concurrent writes, and fails if a secret was added or removed. See ADR 0032.
 """
 
 from collections.abc import Generator, Iterator
@@ -53,13 +53,13 @@ class MoveSize:
 
 
 ATOMIC_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
-"""One transaction, which delays other requests by 0.1 to 0.2 s. A leader must not be silent for 0.3 s."""
+"""Size limit of an unbatched move. It delays other requests by 0.1 to 0.2 s; a leader must not be silent for 0.3 s."""
 BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
-"""One batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
+"""Size limit of one batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
 
 
 class _CheckedSecret(NamedTuple):
-    """A checked secret. `packed` is its record as stored."""
+    """A secret that is authorized and free to move to `target_name`. `packed` is its metadata record as stored."""
 
     name: str
     target_name: str
@@ -78,7 +78,7 @@ class _Move:
         self.authorizer = MoveAuthorizer(caller, source, target, is_copy=self.mover.is_copy)
         self.items: list[_CheckedSecret] = []
         self.size = MoveSize()
-        self.version_count = self.copied_count = 0
+        self.version_count = self.already_copied_count = 0
         self._has_hidden = False
         self._now = source.engine.now()
 
@@ -155,7 +155,7 @@ class _Move:
         if existing is None:
             return _CheckedSecret(name, target_name, packed, secret)
         if self.is_batched and self.mover.is_copy and is_copy_of(record.decode_secret(existing), secret):
-            self.copied_count += 1
+            self.already_copied_count += 1
             return None
         raise BadRequest(f"{self.target.engine.mount.path}{target_name} already exists")
 
@@ -211,7 +211,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     )
     after = decrypt_cursor(key, associated_data, cursor).name if (cursor := request.get("after", "")) else ""
     await engine.scans.run_steps(move.scan(after))
-    if not after and not move.size.secrets + move.copied_count:
+    if not after and not move.size.secrets + move.already_copied_count:
         raise NotFound(source.describe_absence())
     is_partial = len(move.items) < move.size.secrets
     if is_partial and not move.is_batched:
@@ -219,7 +219,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
             f"{source.path} is too large for one transaction, which holds {ATOMIC_MAX.secrets:,} secrets, "
             f"{ATOMIC_MAX.values:,} copied versions or {ATOMIC_MAX.bytes >> 20} MiB; use -batched"
         )
-    data = {"from": source.path, "to": target.path, "already_copied": move.copied_count, "next": ""}
+    data = {"from": source.path, "to": target.path, "already_copied": move.already_copied_count, "next": ""}
     if request.get("dry_run"):
         policies = await compare_readers(engine, caller, source, target, is_copy=move.mover.is_copy)
         counts = {"secrets": move.size.secrets, "versions": move.version_count}

@@ -51,8 +51,8 @@ class MoveAuthorizer:
     def require(self, name: str, target_name: str, traits: SecretTraits) -> None:
         """Check one visible secret.
 
-        The caller must be able to read every value, and the history with its authors. It chooses the target, and may
-        hold another token that reads there.
+        The caller must be able to read every value, and the history with its authors. Otherwise it could move the
+        secret to a path that another of its tokens can read.
         """
         caller, source, target = self._caller, self._source, self._target
         folder = get_folder(name)

@@ -49,7 +49,7 @@ async def compare_readers(
 ) -> list[dict[str, Any]] | None:
     """Return the policies whose access changes, each evaluated alone and without an identity.
 
-    Return None if the work exceeds COMPARISONS_MAX, or if the caller may not learn this from `sys/who` either.
+    Return None if the work exceeds COMPARISONS_MAX, or if the caller may not use `sys/who`, which shows the same.
     """
     decision = caller.acl.check(Operation.UPDATE, "sys/who")
     if not (decision.allowed and decision.sudo):
@@ -83,7 +83,7 @@ async def compare_readers(
 
 
 async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> list[_PolicyAccessChange]:
-    """Compile the policies that may grant something below one of the folders. No ACL is cached, or evicted."""
+    """Compile the policies that may grant something below one of the folders. This bypasses the ACL cache."""
     components, readers = engine.components, []
     for name in components.policies.list_names():
         await engine.scans.yield_to_others()

@@ -30,8 +30,9 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 DEADLINE_SECONDS: Final = 2.0
-SLICE_NAMES: Final = 128
-"""Names that are listed at once. The deadline is checked, and hidden folders are skipped, after each such page."""
+"""How long one request scans before it returns its results with a cursor."""
+NAMES_PER_PAGE: Final = 128
+"""How many names are listed at once. The deadline is checked, and hidden folders are skipped, after each such page."""
 
 RESULTS_DEFAULT: Final = 100
 RESULTS_MAX: Final = 1000
@@ -43,7 +44,7 @@ _LAST_CHARACTER: Final = "\U0010ffff"
 
 @dataclass(frozen=True, slots=True)
 class _Query:
-    """`words` are case-folded; `path` is empty or ends with a slash."""
+    """The search criteria. `words` are case-folded; `path` is empty or ends with a slash."""
 
     words: tuple[str, ...]
     path: str
@@ -90,13 +91,13 @@ class _Search:
                 return self._last_visible or ScanPosition(mount.path, after)
             self._has_progress = True
             try:
-                names = list_secret_names(view, folder, after, SLICE_NAMES)
+                names = list_secret_names(view, folder, after, NAMES_PER_PAGE)
             except KeyTooLong:  # no secret can be below such a folder
                 return None
             await self._engine.scans.run_steps(self._scan_names(mount, view, secret_filter, names))
             if self._is_full:
                 return self._last_visible
-            if len(names) < SLICE_NAMES:
+            if len(names) < NAMES_PER_PAGE:
                 return None
             hidden_folder = secret_filter.find_hidden_folder(names[-1])
             after = max(names[-1], hidden_folder + _LAST_CHARACTER) if hidden_folder else names[-1]

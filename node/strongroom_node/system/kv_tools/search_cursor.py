@@ -17,10 +17,10 @@ from strongroom_node.sdk.errors import BadRequest
 KEY_PURPOSE: Final = b"strongroom search cursor 1"
 
 CURSOR_CHARACTERS_MAX: Final = 1024
-"""Above the length of a cursor without a mount."""
+"""Length limit of the `after` field, enough for a cursor whose position has no mount path."""
 
-_NAME_BYTES: Final = 512
-"""Longer than any storage key. No key contains NUL, which is the padding."""
+_PADDED_NAME_BYTES: Final = 512
+"""The length to which a name is padded with NUL. Every storage key is shorter, and none contains NUL."""
 
 
 class ScanPosition(NamedTuple):
@@ -33,7 +33,7 @@ class ScanPosition(NamedTuple):
 
 def encrypt_cursor(key: bytes, associated_data: bytes, position: ScanPosition) -> str:
     """Return the cursor that continues a scan after a position. `associated_data` encodes the query."""
-    plaintext = position.name.encode().ljust(_NAME_BYTES, b"\0") + position.mount.encode()
+    plaintext = position.name.encode().ljust(_PADDED_NAME_BYTES, b"\0") + position.mount.encode()
     plaintext += b"".join(b"\0%016d" % count for count in position.counts)
     return base64.urlsafe_b64encode(AESSIV(key).encrypt(plaintext, [associated_data])).decode()
 
@@ -44,5 +44,5 @@ def decrypt_cursor(key: bytes, associated_data: bytes, cursor: str) -> ScanPosit
         plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [associated_data])
     except (InvalidTag, binascii.Error, ValueError):
         raise BadRequest('"after" is not a valid cursor for this query and token; restart without it') from None
-    mount, *counts = plaintext[_NAME_BYTES:].decode().split("\0")
-    return ScanPosition(mount, plaintext[:_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))
+    mount, *counts = plaintext[_PADDED_NAME_BYTES:].decode().split("\0")
+    return ScanPosition(mount, plaintext[:_PADDED_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))

@@ -45,8 +45,8 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
     return selected[0]
 
 
-def _format_time(seconds: float) -> str:
-    return format_micros(micros(seconds))
+def _format_time(timestamp: float) -> str:
+    return format_micros(micros(timestamp))
 
 
 def _describe_entry(entry: TrashedMount) -> dict[str, Any]:

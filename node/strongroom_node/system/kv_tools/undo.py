@@ -18,7 +18,7 @@ from strongroom_node.engines.kv.author import identify_author
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
 from strongroom_node.engines.kv.undo import ArchivedFolder, SecretUndo, SecretUndoer
-from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, has_existed
+from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, existed_at
 from strongroom_node.policy.visibility import ANY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
 CHANGES_MAX: Final = 5000
 CHANGE_BYTES_MAX: Final = 7 << 20
-"""The work of one request. It fits one transaction, with room for the versions that it trims."""
+"""Size limit of one request's changes. They must fit in one transaction, together with the trimming of old versions."""
 PARTIAL_BATCH_SECRETS: Final = 200
 """Secrets per transaction of a partial undo, which need not be atomic: about 10 ms."""
 PROBLEMS_LISTED_MAX: Final = 1000
@@ -81,7 +81,7 @@ class _Continuation(NamedTuple):
     name: str
     remaining: int
     needs_trash: int
-    """Nonzero if a later name is in the trash, which is read in full unless this node has saved its keys."""
+    """Nonzero if a remaining secret is in the trash. The trash is then scanned again, unless its keys are cached."""
 
 
 class FolderUndo:
@@ -103,7 +103,7 @@ class FolderUndo:
         self._problems: list[dict[str, str]] = []
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
         self._folder_problems: set[str] = set()
-        """Denials whose secrets must not be named."""
+        """Denial messages that are reported for the folder, because the caller must not learn the secrets' names."""
         self._key = components.tokens.derive_key(KEY_PURPOSE)
         self._associated_data = msgspec.json.encode(
             [caller.request.token, location.engine.mount.uuid, location.path, time]
@@ -132,7 +132,7 @@ class FolderUndo:
         position = ScanPosition("", name, (self._remaining_count, bool(later_trash)))
         cursor = encrypt_cursor(self._key, self._associated_data, position)
         if later_trash:
-            self._scans.save_index(cursor, later_trash)
+            self._scans.cache_lookup_table(cursor, later_trash)
         return cursor
 
     async def run(self) -> Response:
@@ -165,14 +165,14 @@ class FolderUndo:
         after = "" if start is None else start.name
         if self._time is not None and (start is None or start.needs_trash):
             # Each plan reads its trash entry again, so saved keys cannot be stale.
-            if (saved_keys := self._scans.take_index(self._caller.request.get("after", ""))) is None:
+            if (saved_keys := self._scans.pop_lookup_table(self._caller.request.get("after", ""))) is None:
                 yield from self._scan_trash(self._time, after)
             else:
                 self._trash_keys.update(saved_keys)
         archived_names = self.archive.names[bisect_right(self.archive.names, after) :]
         for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived_names)):
             yield
-            self._visit_name(name)
+            self._plan_secret(name)
             if start is not None and self._remaining_count:
                 self._remaining_count = max(start.remaining - len(self._changes), 1)
                 break
@@ -182,7 +182,7 @@ class FolderUndo:
             self._secret_count += 1
             self._add_problem(location.name, UndoProblem.DENIED, message)
 
-    def _visit_name(self, name: str) -> None:
+    def _plan_secret(self, name: str) -> None:
         """Plan a secret if the caller may see it. No listing shows a removed secret until it is restored."""
         location = self._location
         is_removed = not location.engine.view.index_of(METADATA + name)
@@ -211,7 +211,7 @@ class FolderUndo:
         return None
 
     def _find_history_denial(self, name: str) -> str | None:
-        """Return why the caller may not learn when a secret changed, which plans for different times would show."""
+        """Return why the caller may not see a secret's history, which undo plans would reveal, or None if it may."""
         reason = self._find_denial(name, [_READ_ACCESS])
         return reason if reason and self._find_denial(name, [(Operation.READ, "metadata")]) else None
 
@@ -219,13 +219,13 @@ class FolderUndo:
         return self._find_denial(name, [_READ_ACCESS, *_RESTORE_ACCESSES])
 
     def _scan_trash(self, time: int, after: str) -> Iterator[None]:
-        """Find the trash entry that was at each path at `time`. Of several candidates, it is the one removed first."""
+        """For each path, find the trashed secret that existed there at `time`: the first one removed after `time`."""
         removal_times: dict[str, int] = {}
         for key, entry in iter_trash(self._location.engine):
             yield
             is_earliest = time < entry.removed_at < removal_times.get(entry.path, entry.removed_at + 1)
             is_selected = entry.path > after and self._location.contains(entry.path)
-            if is_earliest and is_selected and has_existed(entry.secret, time):
+            if is_earliest and is_selected and existed_at(entry.secret, time):
                 removal_times[entry.path], self._trash_keys[entry.path] = entry.removed_at, key
 
     def _add_plan(self, undo: SecretUndo) -> None:
@@ -295,7 +295,7 @@ class FolderUndo:
             await tx.commit()
 
     def _refresh_plan(self, tx: Transaction, planned: SecretUndo) -> SecretUndo:
-        """Return the plan on the current records. Raises BadRequest if it is not the one that was authorized."""
+        """Plan a secret again if its records changed. Raises BadRequest if the plan differs from the authorized one."""
         if self._undoer.is_current(tx, planned):
             return planned
         undo = self._undoer.plan(tx, planned.name)
@@ -318,7 +318,7 @@ class FolderUndo:
         }
 
     def _list_warnings(self) -> list[str]:
-        """Warn if secrets that were removed since the time are missing. This does not depend on the store."""
+        """Return warnings if the undo may skip removed secrets. They reveal nothing about the stored data."""
         location, kv_engine = self._location, self._location.engine
         window, warnings = micros(kv_engine.system.undo_window()), []
         reason = self._find_restore_denial(location.name + ANY_NAME if location.is_folder else location.name)
@@ -372,7 +372,7 @@ RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "problem_count": Int("Total number of problems."),
 }
 UNAUDITED_FIELDS: Final = frozenset({"changes", "problems"})
-"""Each change has its own audit entries, and hashing thousands of them again would stall the node."""
+"""Response fields that are not audited. Each change has its own entries; hashing thousands would stall the node."""
 
 PATHS: Final = (
     Path(

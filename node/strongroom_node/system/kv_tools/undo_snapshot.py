@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 EXPORT_BYTES_MAX: Final = 256 << 20
-"""The memory for a folder's records from the snapshot: about 250,000 secrets with one version of 500 bytes."""
+"""Memory limit for a folder's records from the snapshot: about 250,000 secrets with one version of 500 bytes."""
 _RECORD_OVERHEAD_BYTES: Final = 150
 
 
@@ -53,7 +53,7 @@ class _ArchiveCollector:
 async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Response:
     """Undo changes with the snapshot in the request body. The fields are in the query.
 
-    A snapshot holds all namespaces, so only root accepts one. The path may lead into any other namespace.
+    A snapshot holds all namespaces, so only the root namespace accepts one. `path` may be in any namespace.
     """
     snapshot_services = require_snapshot_support(engine)
     snapshot_services.restorer.require_active()

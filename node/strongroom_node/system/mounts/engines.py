@@ -140,7 +140,7 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
 
 
 def _explain_remount_in_child(engine: "SystemEngine", source: str, target: str) -> str:
-    """Return advice if the source is in a descendant, whose own policies, lock and limits have to decide the move."""
+    """Return an error hint if the source is in a descendant namespace. The request must be sent to that namespace."""
     namespace_id, relative = engine.components.descendants.locate(source)
     if relative in {source, ""}:
         return ""

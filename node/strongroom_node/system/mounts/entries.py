@@ -81,7 +81,7 @@ _LOCKOUT_FIELDS: dict[str, Field] = {
     "lockout_disable": Bool(),
 }
 _LOCKOUT_ALIASES = {"lockout_counter_reset": "lockout_counter_reset_duration", "disable_lockout": "lockout_disable"}
-"""Aliases: the names of these settings in the server configuration file."""
+"""Maps the name of a lockout setting in the server configuration file to its name in the API."""
 _COPIED_SETTINGS = ("listing_visibility", "force_no_cache", "trim_request_trailing_slashes")
 
 

@@ -68,7 +68,7 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
 async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
     """Remove a pin, so that each mount and connection runs its own `plugin_version` again.
 
-    As in Vault, this succeeds even if such a version cannot run. Its mounts get a warning and keep their processes.
+    As in Vault, this succeeds even if such a version cannot run. A warning lists its mounts, which keep running.
     """
     plugins = engine.components.plugins
     kind = parse_plugin_type(request)

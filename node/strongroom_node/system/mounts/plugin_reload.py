@@ -26,7 +26,7 @@ def _uses_plugin(mount: Mount, kind: str, name: str) -> bool:
 async def _reload_by_name(components: Components, kinds: Iterable[str], name: str) -> list[str]:
     """Restart an external plugin in all namespaces, and recreate the root namespace's engines that use the name.
 
-    Return Vault's warning for an unknown name. A plugin that is only idle gets none, because it starts on use.
+    Return Vault's warning for an unknown name. A known plugin that is not running causes no warning: it starts on use.
     """
     is_known = False
     for kind in kinds:
@@ -41,7 +41,7 @@ async def _reload_by_name(components: Components, kinds: Iterable[str], name: st
 
 
 async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
-    """Reload some mounts, or the plugins of any kind that have a name."""
+    """Reload the mounts in the field `mounts`, and the plugins of every kind that are named by the field `plugin`."""
     components = engine.components
     if not request.get("plugin") and not request.get("mounts"):
         raise BadRequest("plugin or mounts must be provided")

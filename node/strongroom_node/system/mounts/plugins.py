@@ -33,7 +33,7 @@ _NO_CONTAINERS: Final = "plugins do not run in containers; place the binary in p
 
 
 class _ArgumentList(StringList):
-    """Arguments or variables of a process. A single string is one item, even if it has commas."""
+    """Arguments or environment variables of a process. A single string is one item, even if it has commas."""
 
     __slots__ = ()
     is_comma_separated = False
@@ -76,7 +76,7 @@ async def list_plugins(engine: "SystemEngine", request: Request) -> Response | N
 
 
 async def read_plugin(engine: "SystemEngine", request: Request) -> Response | None:
-    """Return a plugin's catalog entry. Its environment is never returned, and its arguments only in root."""
+    """Return a plugin's catalog entry. It never includes `env`, and includes `args` only in the root namespace."""
     plugins = engine.components.plugins
     kind = parse_plugin_type(request)
     name = request.get("name")
@@ -133,7 +133,7 @@ def _parse_binary(request: Request) -> PluginBinary:
 async def _apply_reported_version(catalog: ExternalCatalog, binary: PluginBinary) -> tuple[PluginBinary, str]:
     """Run a plugin, and return it with the version that it reports, and a warning if it does not run.
 
-    As in Vault, such a plugin can be registered, because its file may be replaced afterwards.
+    As in Vault, a plugin that does not run can be registered, because its file may be replaced afterwards.
     """
     try:
         reported_version = normalize_version(await catalog.inspect(binary))

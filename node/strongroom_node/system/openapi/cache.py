@@ -1,4 +1,4 @@
-"""The encoded OpenAPI documents of all namespaces. A request for one needs no token."""
+"""The cache of encoded OpenAPI documents for all namespaces. Requests for a document need no token."""
 
 import asyncio
 from typing import Final

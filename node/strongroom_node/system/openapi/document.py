@@ -62,7 +62,7 @@ async def encode_document(
     *,
     generic_mount_paths: bool,
 ) -> bytes:
-    """Build the OpenAPI document for the given mounts as JSON, in slices. Omit a mount that is disabled in between."""
+    """Build the OpenAPI document for the given mounts as JSON, yielding regularly. Omit mounts disabled meanwhile."""
     builder, described_types, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
         mount = components.mounts.all().get(mount_path)

@@ -12,11 +12,11 @@ from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import WriteFenced
 
 LOAD_TIMEOUT_SECONDS: Final = 5.0
-"""A plugin that takes longer is left out, so that it does not delay the other mounts' description further."""
+"""Timeout for a plugin's document. A slower plugin is left out, so that it does not hold up the other mounts."""
 
 _VERBS: Final = ("get", "post", "patch", "delete")
 _PARENT_SEGMENT: Final = re.compile(r"(?:\.|%2e){2}", re.IGNORECASE)
-"""Browsers resolve `..`, so the web UI would send a form with the user's token to a path outside the mount."""
+"""Matches `..` in a path. Browsers resolve it, so the web UI would send the user's token outside the mount."""
 
 
 async def load_documents(components: Components, mount_paths: tuple[str, ...]) -> dict[str, bytes]:
@@ -37,7 +37,7 @@ async def load_documents(components: Components, mount_paths: tuple[str, ...]) -
 
 
 def parse_document(data: bytes) -> tuple[dict[str, dict[str, Any]], dict[str, dict[str, Any]]]:
-    """Return the path items and the schemas of a plugin's document; none if it is malformed."""
+    """Return the path items and the schemas of a plugin's document. Both are empty if it is malformed."""
     try:
         document = msgspec.json.decode(data)
         items = msgspec.convert(document["paths"], dict[str, dict[str, Any]])
@@ -48,7 +48,7 @@ def parse_document(data: bytes) -> tuple[dict[str, dict[str, Any]], dict[str, di
             for operation in list_operations(item):
                 operation["operationId"] = str(operation.get("operationId", ""))
                 operation["parameters"] = list(operation.get("parameters") or ())
-            if _may_create_secret(url, item):
+            if _may_have_side_effects(url, item):
                 item["x-strongroom-side-effects"] = True
     except (msgspec.MsgspecError, LookupError, TypeError, AttributeError):
         return {}, {}
@@ -60,8 +60,11 @@ def list_operations(item: dict[str, Any]) -> list[dict[str, Any]]:
     return [item[verb] for verb in _VERBS if verb in item]
 
 
-def _may_create_secret(url: str, item: dict[str, Any]) -> bool:
-    """Return whether a GET may have side effects. Plugins do not declare that, so only records and lists are safe."""
+def _may_have_side_effects(url: str, item: dict[str, Any]) -> bool:
+    """Return whether a GET may have side effects.
+
+    Plugins do not declare them, so only listings and reads of deletable records or of configuration count as safe.
+    """
     if "get" not in item or "delete" in item or (url.startswith("/config") and "post" in item):
         return False
     return not any(parameter.get("name") == "list" for parameter in item["get"]["parameters"])

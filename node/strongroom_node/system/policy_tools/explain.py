@@ -35,11 +35,11 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 PATH_CHARACTERS_MAX: Final = 4096
-"""The limit of a request path."""
+"""Length limit of the explained path, equal to that of a real request."""
 
 PROPOSED_POLICIES_MAX: Final = 16
 BODY_BYTES_MAX: Final = 2 << 20
-"""Enough for a proposed policy of the largest size, 1 MiB, with its JSON escapes."""
+"""Size limit of the request body: a proposed policy of the largest size, 1 MiB, with its JSON escapes."""
 
 _WRITE_OPERATIONS: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
@@ -80,7 +80,7 @@ class _Layer:
 
 @dataclass(frozen=True, slots=True)
 class _Subject:
-    """The caller whose request to `namespace` is explained. `layers` start with its home.
+    """The caller whose request to `namespace` is explained. The first layer is the token's home.
 
     `rejection` is set if the request fails before the policy check.
     """
@@ -260,7 +260,7 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
 def _explain_layers(
     subject: _Subject, query: Query, caller_paths: frozenset[str], now: float
 ) -> tuple[ACL, Explanation, Namespace]:
-    """Return the subject's ACL, and the explanation and the namespace of the policies that decide."""
+    """Return the subject's ACL, the explanation, and the namespace whose policies decide the request."""
     parsed = [[stored.parse() for stored in layer.policies.values()] for layer in subject.layers]
     nested = NestedACL(
         tuple(
@@ -290,7 +290,7 @@ def _explain_layers(
 def _compile_and_explain(
     subject: _Subject, target: RoutedQuery, caller_paths: frozenset[str], now: float
 ) -> dict[str, Any]:
-    """Compile and explain. This may run on a thread, and bypasses the cache so that it evicts no caller's ACL."""
+    """Build the response data. This may run on a thread, and bypasses the ACL cache so that it evicts nothing."""
     query, declaration = target.query, target.declaration
     acl, explanation, namespace = _explain_layers(subject, query, caller_paths, now)
     operations = query.operations

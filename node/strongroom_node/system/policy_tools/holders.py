@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 TOKEN_SCAN_SECONDS_MAX: Final = 10.0
-"""Well below client timeouts. If the scan times out, the policy is reported as having no holder."""
+"""Timeout of the token scan, well below client timeouts. After it, the policy is reported as having no holder."""
 
 _POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_policies", "value")
 """The fields in which the roles, users and mappings of auth methods name policies."""
@@ -43,7 +43,10 @@ class PolicyHolder(NamedTuple):
 
 
 async def is_policy_held(engine: "SystemEngine", request: Request, name: str) -> bool:
-    """Return whether a role, user, group, entity or service token names a policy. Ignore globs, which match typos."""
+    """Return whether a role, user, group, entity or service token names a policy. Globs do not count.
+
+    A glob in a token role would also match a mistyped policy name.
+    """
     async with aclosing(iter_holders(engine, request, (name,), with_globs=False)) as holders:
         if await anext(holders, None) is not None:
             return True

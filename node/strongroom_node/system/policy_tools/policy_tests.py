@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 BODY_BYTES_MAX: Final = 256 << 10
-"""Every test may compile every policy, so the work grows with the square of the size. The CLI has no such limit."""
+"""Size limit of the request body, which the CLI lacks. Every test may compile every policy, so work is quadratic."""
 
 CPU_SECONDS_MAX: Final = 3.0
-"""A run occupies a shared thread, and continues if its client disconnects. A thousand ordinary tests take 0.6 s."""
+"""CPU time limit of a run, which holds a shared thread even if its client disconnects. 1,000 tests take 0.6 s."""
 
 
 async def run_tests(engine: "SystemEngine", request: Request) -> Response:

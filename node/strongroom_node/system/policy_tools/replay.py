@@ -19,8 +19,8 @@ from strongroom_node.policy.impact import (
     Effect,
     assess_change,
     assess_denial_change,
-    distinguishes_below,
     list_changed_patterns,
+    may_match_prefix_partially,
 )
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.store import StoredPolicy
@@ -69,7 +69,7 @@ if TYPE_CHECKING:
 
 
 SUPPLIED_REQUESTS_MAX: Final = 1000
-"""Requests that a caller may supply in one call, so that every change among them fits into the response."""
+"""Maximum requests that a caller may supply in one call, so that every change among them fits into the response."""
 
 POLICY_SETS_MAX: Final = 256
 """Maximum number of compiled policy sets that one request caches."""
@@ -79,7 +79,7 @@ _OPERATIONS: Final = {
     **{name: Operation(name) for name in ("read", "header", "list", "scan", "create", "update", "patch", "delete")},
 }
 _ANY_NAME: Final = "\x00"
-"""Completes a prefix to a path that only a wildcard matches."""
+"""A placeholder name to append to a prefix. Only a wildcard rule matches the resulting path."""
 
 _SEVERITY: Final = {Effect.DENIED: 2, Effect.UNKNOWN: 1, Effect.ALLOWED: 0}
 
@@ -107,7 +107,7 @@ class _Subject(NamedTuple):
 
 
 class _PolicyCompiler:
-    """Compiles callers' policies, with `proposed` in place of the stored ones. It evicts no ACL that is in use."""
+    """Compiles callers' policies, with `proposed` in place of the stored ones. It bypasses the ACL cache."""
 
     def __init__(self, engine: "SystemEngine", proposed: Mapping[str, StoredPolicy]) -> None:
         self._engine, self._proposed = engine, proposed
@@ -157,7 +157,7 @@ class _PolicyEvaluation:
         self.changes: list[tuple[Effect, Counter]] = []
         self._query, self._engine, self._proposed = query, query.engine, proposed
         self._changed_patterns = changed_patterns
-        self._is_prefix_split: dict[str, bool] = {}
+        self._is_prefix_undecidable: dict[str, bool] = {}
         self._before, self._after = _PolicyCompiler(query.engine, {}), _PolicyCompiler(query.engine, proposed)
 
     async def run(self, counters: Mapping[CounterKey, Total], *, has_explicit_requests: bool) -> None:
@@ -189,27 +189,27 @@ class _PolicyEvaluation:
 
     def _assess(self, before: ACL, after: ACL, key: CounterKey) -> Effect | None:
         if key.kind is not PathKind.EXACT:
-            if key.path not in self._is_prefix_split:
-                self._is_prefix_split[key.path] = self._is_split_by_changes(key.path)
-            if self._is_prefix_split[key.path]:
+            if key.path not in self._is_prefix_undecidable:
+                self._is_prefix_undecidable[key.path] = self._is_partly_matched_by_changed_rule(key.path)
+            if self._is_prefix_undecidable[key.path]:
                 return Effect.UNKNOWN
         target = _route_counter(self._engine, key)
         if target.declaration is not None and not target.declaration.needs_policy:
             return assess_denial_change(before, after, key.path) if key.path in DENIABLE_PATHS else None
         return assess_change(before, after, target.query, was_allowed=key.is_allowed)
 
-    def _is_split_by_changes(self, prefix: str) -> bool:
-        """Return whether a changed rule matches only some paths with a prefix. "" means outside of all mounts."""
+    def _is_partly_matched_by_changed_rule(self, prefix: str) -> bool:
+        """Return whether a changed rule matches only some paths below `prefix`, which is "" for unmounted paths."""
         mount_paths = () if prefix else tuple(self._engine.components.mounts.all())
         return any(
-            distinguishes_below(pattern, prefix) and not pattern.startswith(mount_paths)
+            may_match_prefix_partially(pattern, prefix) and not pattern.startswith(mount_paths)
             for pattern in self._changed_patterns
         )
 
     async def describe_change(self, effect: Effect, counter: Counter) -> dict[str, Any]:
         """Format a change, with the proposed rule that decides."""
         summary = "The path was not recorded in full, and the changed rules depend on the rest of it."
-        if not self._is_prefix_split.get(counter[0].path) or counter[0].kind is PathKind.EXACT:
+        if not self._is_prefix_undecidable.get(counter[0].path) or counter[0].kind is PathKind.EXACT:
             explanation = await _explain_counter(self._engine, self._after, counter[0])
             summary = summarize(explanation)
             if effect is Effect.UNKNOWN:
@@ -233,7 +233,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         counters = _parse_supplied_requests(engine, request.get("requests"))
     else:
         await query.start(request.get("since"))
-        counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_hold(key.caller, proposed))
+        counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_have_policy(key.caller, proposed))
     if any(key.kind is PathKind.OVERFLOW and key.caller == ANONYMOUS for key in counters):
         query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
     if any(key.caller == GUEST for key in counters):
@@ -253,7 +253,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     return query.build_response(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)
 
 
-def _may_hold(caller: Caller, names: Mapping[str, object]) -> bool:
+def _may_have_policy(caller: Caller, names: Mapping[str, object]) -> bool:
     """Return False if a caller certainly has none of these policies."""
     return bool(caller.entity_id) or not caller.policies or not names.keys().isdisjoint(caller.policies)
 

@@ -60,7 +60,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
         name: access for name, policy in policies.items() if (access := _decide_access_now(engine, [policy], query))
     }
     callers = await _load_callers(usage, query, request.get("since"))
-    by_usage_key = await _index_callers(usage, callers or {})
+    totals_by_usage_key = await _sum_requests_by_holder(usage, callers or {})
     holders: list[dict[str, Any]] = []
     totals = {"holders": 0, "hidden_holders": 0, "callers": len(callers or ())}
     async for holder in iter_holders(engine, request, access_by_policy):
@@ -70,7 +70,7 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
             holder_policies = [policies[name] for name in dict.fromkeys(holder.policy_names) if name in policies]
             identity = engine.components.identity.get_template_context(holder.entity_id) if holder.entity_id else None
             usage_key = None if callers is None else holder.usage_key
-            total = None if usage_key is None else by_usage_key.get(usage_key, Total(0, 0, 0))
+            total = None if usage_key is None else totals_by_usage_key.get(usage_key, Total(0, 0, 0))
             holders.append(
                 {
                     "kind": holder.kind,
@@ -122,7 +122,7 @@ def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, que
 
 
 async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[str, Policy]:
-    """Return the policies that have a rule for the path, reduced to those rules. No ACL is cached, or evicted."""
+    """Return the policies that have a rule for the path, reduced to those rules. This bypasses the ACL cache."""
     policies = {}
     for name in engine.components.policies.list_names():
         await engine.scans.yield_to_others()
@@ -138,7 +138,7 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 
 
 async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) -> dict[Owner, Total] | None:
-    """Return the permitted requests by owner, or None if they are not known or may not be shown."""
+    """Return each owner's total of allowed requests, or None if usage is not tracked or the caller may not see it."""
     if not usage.engine.components.usage.process_counters.is_enabled:
         usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
         return None
@@ -151,7 +151,7 @@ async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) 
         lambda key: (
             key.is_allowed
             and key.operation in operations
-            and (key.path == query.path if key.kind is PathKind.EXACT else _is_covered(query.path, key.path))
+            and (key.path == query.path if key.kind is PathKind.EXACT else _has_nonempty_prefix(query.path, key.path))
         )
     )
     callers: dict[Owner, Total] = {}
@@ -163,7 +163,7 @@ async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) 
     return callers
 
 
-def _is_covered(path: str, prefix: str) -> bool:
+def _has_nonempty_prefix(path: str, prefix: str) -> bool:
     return bool(prefix) and path.startswith(prefix)
 
 
@@ -171,7 +171,7 @@ def _add_total(totals: dict[Any, Total], key: Any, total: Total) -> None:
     totals[key] = totals[key].merge(total) if key in totals else total
 
 
-async def _index_callers(usage: UsageQuery, callers: Mapping[Owner, Total]) -> dict[tuple[str, str], Total]:
+async def _sum_requests_by_holder(usage: UsageQuery, callers: Mapping[Owner, Total]) -> dict[tuple[str, str], Total]:
     """Add up the requests of each holder: by entity, by group, and by auth mount with a role or login name."""
     components, totals = usage.engine.components, dict[tuple[str, str], Total]()
     async for owner, total in iter_in_slices(usage.engine, callers.items()):

@@ -1,8 +1,9 @@
 """`sys/rekey`, `sys/generate-root` and `sys/rotate/root`: each step has an unauthenticated and an authenticated path.
 
 The unauthenticated paths are Vault's, and are necessary because an operator who generates a root token may have no
-token. An authorized token also counts on those paths, since clients send theirs anyway. An attempt that was started
-with a token cannot be canceled or replaced without one. `enable_unauthenticated_access` makes the token mandatory.
+token. Those paths also accept a token, since clients send theirs anyway. An attempt that was started with an authorized
+token cannot be canceled or replaced without one. If `enable_unauthenticated_access` is set, the ceremonies that it
+does not list require a token.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -25,7 +26,7 @@ SECRET_FIELDS: Final = frozenset(
 )
 """Fields that hold key shares or could reveal a root token. Audit records omit them, even as HMACs."""
 
-_REKEY: Final[dict[str, Field]] = {
+_REKEY_FIELDS: Final[dict[str, Field]] = {
     "secret_shares": Int("Number of shares to split the new key into.", required=True),
     "secret_threshold": Int("Number of shares required to reconstruct the key.", required=True),
     "pgp_keys": StringList("PGP public keys in base64, one for each share, to encrypt them with."),
@@ -75,7 +76,7 @@ async def authorize_step(engine: "SystemEngine", request: Request, family: Cerem
 
 
 async def _require_sudo(engine: "SystemEngine", request: Request) -> None:
-    """Raise PolicyDenied without `sudo`. The holder of the first recovery keys can generate a root token."""
+    """Raise PolicyDenied unless the caller has `sudo`, because the first recovery keys can generate a root token."""
     if request.auth is not None:
         acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
         if acl.check(request.operation, request.path, request.data).sudo:
@@ -93,11 +94,11 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         is_authorized = await authorize_step(engine, request, family)
         seal_manager = engine.core.seal_manager
-        # Only the authenticated path creates the first recovery keys. On the other, Vault's clients would discard them.
+        # Only the authenticated path creates the first recovery keys; Vault's rekey clients would discard them.
         is_recovery_init = method == "POST" and request.relative == "rotate/recovery/init"
         if is_recovery_init and seal_manager.rekey_recovery.lacks_recovery_keys:
             await _require_sudo(engine, request)
-            keys = await seal_manager.rekey_recovery.create_first_keys(parse_body(RekeyBody, body))
+            keys = await seal_manager.rekey_recovery.create_first_recovery_keys(parse_body(RekeyBody, body))
             return Response(data=keys, flat=True)
         response = await endpoints.handle_ceremony_request(
             seal_manager, method, endpoint, body, is_authorized=is_authorized
@@ -113,7 +114,7 @@ def _declare_path(
     name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
-        fields={"init": _REKEY, "attempt": ROOT_FIELDS}.get(name, SHARE_FIELDS),
+        fields={"init": _REKEY_FIELDS, "attempt": ROOT_FIELDS}.get(name, SHARE_FIELDS),
         read=_create_handler(endpoint, "GET"),
         update=_create_handler(endpoint, "POST"),
         patch=_create_handler(endpoint, "PATCH"),

@@ -35,7 +35,7 @@ async def cancel_change(engine: "SystemEngine", _request: Request) -> None:
 
 
 async def submit_key(engine: "SystemEngine", request: Request) -> Response:
-    """Submit one key share. The last one changes the seal."""
+    """Submit one key share. The share that reaches the threshold changes the seal."""
     if not request.get("key"):
         raise BadRequest("'key' must be specified in request body as JSON")
     with translate_errors():

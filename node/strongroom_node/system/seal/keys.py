@@ -91,7 +91,7 @@ async def step_down(engine: "SystemEngine", _request: Request) -> None:
     await engine.core.cluster.step_down()
 
 
-_ROTATION = {
+_ROTATION_FIELDS = {
     "enabled": Bool("Rotate automatically.", ignores_null=True),
     "max_operations": Int("Number of encryption operations after which the key is rotated."),
     "interval": Duration("Maximum age of a key before it is rotated; 0 for no limit."),
@@ -116,7 +116,7 @@ PATHS = (
     ),
     Path(
         "rotate/config",
-        fields=_ROTATION,
+        fields=_ROTATION_FIELDS,
         read=read_rotation_config,
         update=write_rotation_config,
         setting=True,
@@ -132,7 +132,7 @@ PATHS = (
     ),
     Path(
         "rotate/keyring/config",
-        fields=_ROTATION,
+        fields=_ROTATION_FIELDS,
         read=read_rotation_config,
         update=write_rotation_config,
         on_secondary=OnSecondary.NO_REDIRECT,

@@ -25,14 +25,14 @@ from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVLocation, load_caller
 from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.delivery import read_current_version
-from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_purged
+from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_being_deleted
 from strongroom_node.system.sync.task import wait_for_task
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 ASSOCIATIONS_MAX: Final = 20_000
-"""Per destination. One response lists them all, in about 5 MB."""
+"""Maximum associations per destination. One response lists them all, in about 5 MB."""
 PAGE_SIZE: Final = 128
 """Records that a listing reads before it yields to other requests."""
 
@@ -48,7 +48,7 @@ _RESPONSE: Final = {
 _DESTINATIONS_RESPONSE: Final = {"associated_destinations": AnyValue("The status at each destination.")}
 
 
-def _parse_secret(request: Request) -> tuple[str, str]:
+def _parse_secret_path(request: Request) -> tuple[str, str]:
     """Return the request's mount path, with a trailing slash, and the secret's path. Raises BadRequest."""
     mount, path = request.get("mount", "").strip("/"), request.get("secret_name", "").removeprefix("/")
     if not mount or not path:
@@ -112,7 +112,7 @@ async def read_associations(kind: DestinationType, engine: "SystemEngine", reque
 
 async def _resolve_readable_secret(components: Components, request: Request) -> KVLocation:
     """Resolve the request's secret. The policy check comes first, so that other errors reveal nothing."""
-    mount_path, path = _parse_secret(request)
+    mount_path, path = _parse_secret_path(request)
     caller = await load_caller(components, request)
     if not caller.is_allowed(Operation.READ, f"{mount_path}data/{path}"):
         raise caller.deny(f"the token lacks permission to read the secret {path} in the mount {mount_path}")
@@ -167,7 +167,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     )
     with store.view.transaction() as tx:
         components.mounts.require_live(mount, location.path)
-        require_not_purged(require_destination(store, key, tx))
+        require_not_being_deleted(require_destination(store, key, tx))
         association = store.get_association(key, secret_id, tx) or association
         for name in copies:
             store.claim_name(tx, key, name, secret_id)
@@ -184,7 +184,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
 async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Delete an association and its remote secrets. It is not an error if there is none."""
     components, store, key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
-    mount_path, path = _parse_secret(request)
+    mount_path, path = _parse_secret_path(request)
     require_destination(store, key)
     trashed_mounts = (entry.mount for entry in components.mounts.trash.list_entries())
     for mount in (components.mounts.get(mount_path), *(mount for mount in trashed_mounts if mount.path == mount_path)):
@@ -202,7 +202,7 @@ async def remove_association(kind: DestinationType, engine: "SystemEngine", requ
 
 
 async def _await_delivery(components: Components, key: str, secret_id: str, before: Association) -> Response:
-    """Wait briefly for the task, because Vault's clients expect the outcome in the response."""
+    """Wait briefly for the delivery, because Vault's clients expect the outcome in the response."""
 
     def get_current() -> Association:
         removed_association = replace(before, status=SyncStatus.UNSYNCED, error="", updated_at=components.now())
@@ -234,7 +234,7 @@ async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | 
 
 async def read_secret_destinations(engine: "SystemEngine", request: Request) -> Response:
     """Return the status of one secret at each of its destinations."""
-    store, (mount_path, path) = engine.components.sync, _parse_secret(request)
+    store, (mount_path, path) = engine.components.sync, _parse_secret_path(request)
     if (mount := engine.components.mounts.get(mount_path)) is None:
         raise NotFound
     secret_id, entries = build_secret_id(mount.accessor, path), {}

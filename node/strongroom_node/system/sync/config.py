@@ -24,7 +24,10 @@ _FIELDS: Final = {
         ignores_null=True,
     ),
 }
-_FLAGS: Final = {"activated": StringList("Features in use."), "unactivated": StringList("Always empty.")}
+_ACTIVATION_FLAG_FIELDS: Final = {
+    "activated": StringList("Features in use."),
+    "unactivated": StringList("Always empty."),
+}
 
 
 def require_upgraded_cluster(store: SyncStore) -> None:
@@ -61,8 +64,8 @@ async def _change_config(store: SyncStore, changes: dict[str, object]) -> SyncCo
     return config
 
 
-async def read_flags(_engine: "SystemEngine", _request: Request) -> Response:
-    """Report secret sync as activated. Vault's flag is a consent to license costs, so there is nothing to store."""
+async def read_activation_flags(_engine: "SystemEngine", _request: Request) -> Response:
+    """Report secret sync as activated. In Vault the flag only accepts license costs, so nothing is stored."""
     return Response(data={"activated": ["secrets-sync"], "unactivated": []})
 
 
@@ -80,15 +83,15 @@ PATHS: Final = (
     ),
     Path(
         "activation-flags",
-        read=read_flags,
-        response_fields=_FLAGS,
+        read=read_activation_flags,
+        response_fields=_ACTIVATION_FLAG_FIELDS,
         in_namespaces=True,
         help="List the activated features.",
     ),
     Path(
         "activation-flags/secrets-sync/activate",
-        update=read_flags,
-        response_fields=_FLAGS,
+        update=read_activation_flags,
+        response_fields=_ACTIVATION_FLAG_FIELDS,
         in_namespaces=True,
         help="Activate secret sync. This has no effect, because sync is always activated.",
     ),

@@ -37,7 +37,10 @@ if TYPE_CHECKING:
 OUTAGE_BACKOFF: Final = Backoff(1.0, 60.0)
 REJECTION_BACKOFF: Final = Backoff(10.0, 3600.0)
 RESEND_DELAY_SECONDS: Final = 600.0
-"""A destination cannot fence a former leader or a delayed call. AWS rejects a signature after five minutes."""
+"""Delay until a secret is sent again after a call with an unknown outcome, which could overwrite a later call.
+
+A destination cannot fence a former leader or a delayed call, but AWS rejects a signature after five minutes.
+"""
 ERROR_CHARACTERS_MAX: Final = 1024
 
 _log = structlog.get_logger("sync")
@@ -56,7 +59,7 @@ def read_current_version(engine: KVEngine, path: str) -> tuple[bytes | None, flo
 
 
 def classify_error(error: Exception) -> tuple[SyncStatus, Backoff, str]:
-    """Return the status, the retry delays and the message for a failed delivery."""
+    """Return the status, the backoff and the message for a failed delivery."""
     if not isinstance(error, RequestError):  # its message could hold a secret
         return SyncStatus.INTERNAL_VAULT_ERROR, REJECTION_BACKOFF, f"internal error: {type(error).__name__}"
     message = "; ".join(error.messages)[:ERROR_CHARACTERS_MAX]
@@ -71,11 +74,11 @@ def classify_error(error: Exception) -> tuple[SyncStatus, Backoff, str]:
 class DestinationSession:
     """The shared state of concurrent deliveries to one destination. `retry_at` is set if the destination failed."""
 
-    def __init__(self, engine: "SystemEngine", destination: Destination, owner: str) -> None:
+    def __init__(self, engine: "SystemEngine", destination: Destination, owner_tag: str) -> None:
         self.engine = engine
         self.destination = destination
         self.retry_at = 0.0
-        self._owner = owner
+        self._owner_tag = owner_tag
         self._lock = asyncio.Lock()
         self._client: DestinationClient | None = None
 
@@ -83,7 +86,7 @@ class DestinationSession:
         """Return the destination's client, after checking the service's address."""
         async with self._lock:
             if self._client is None:
-                client = await self.engine.sync_clients.get(self.destination, self._owner, self.engine.system)
+                client = await self.engine.sync_clients.get(self.destination, self._owner_tag, self.engine.system)
                 await require_allowed_address(client.url, self.destination.settings)
                 self._client = client
             return self._client
@@ -97,7 +100,7 @@ class Delivery:
         self._components = session.engine.components
         self._store = self._components.sync
         self._destination = session.destination
-        self._key = session.destination.key
+        self._destination_key = session.destination.key
         self._secret_id = secret_id
         self._is_removed = False
         self._should_retry = True
@@ -106,9 +109,9 @@ class Delivery:
 
     async def run(self) -> None:
         """Deliver the association and store the outcome. Raises only if this node can no longer write."""
-        association = self._store.get_association(self._key, self._secret_id)
+        association = self._store.get_association(self._destination_key, self._secret_id)
         if association is None:
-            raise Internal(f"the sync queue of {self._key} has an entry without an association")
+            raise Internal(f"the sync queue of {self._destination_key} has an entry without an association")
         try:
             copies = await self._plan(association)
             if not self._destination.is_abandoned:
@@ -144,7 +147,7 @@ class Delivery:
                 plan_copies, self._destination, association, components.namespace, body
             )
         except BadRequest:
-            self._should_retry = False  # only a change can help, and that queues the association again
+            self._should_retry = False  # a retry cannot succeed, and a change queues the association again
             raise
 
     async def _send(self, copies: dict[str, SecretCopy]) -> None:
@@ -171,7 +174,7 @@ class Delivery:
 
     async def _claim_names(self, copies: dict[str, SecretCopy], digests: dict[str, str]) -> tuple[list[str], list[str]]:
         """Commit the claims to the remote names. Return the names to write, and those to delete."""
-        store, key, outdated = self._store, self._key, []
+        store, key, outdated = self._store, self._destination_key, []
         with store.view.transaction() as tx:
             association = store.get_association(key, self._secret_id, tx)
             if association is None:
@@ -197,7 +200,7 @@ class Delivery:
         return outdated, obsolete
 
     def _load_receipt(self, name: str) -> Receipt:
-        remote = self._store.get_remote(self._key, name)
+        remote = self._store.get_remote(self._destination_key, name)
         return Receipt(dict(remote.receipt) if remote else {}, partial(self._store_receipt, name))
 
     async def _store_receipt(self, name: str, values: dict[str, str]) -> None:
@@ -205,72 +208,79 @@ class Delivery:
 
     async def _update_remote(self, name: str, **changes: object) -> None:
         with self._store.view.transaction() as tx:
-            if (remote := self._store.get_remote(self._key, name, tx)) is not None:
-                self._store.put_remote(tx, self._key, name, replace(remote, **changes))
+            if (remote := self._store.get_remote(self._destination_key, name, tx)) is not None:
+                self._store.put_remote(tx, self._destination_key, name, replace(remote, **changes))
         await tx.commit()
 
     async def _delete(self, client: DestinationClient, name: str) -> None:
         try:
             await client.delete(name, self._load_receipt(name))
         except ForeignSecret:
-            _log.warning("remote secret has another owner; not deleted", destination=self._key, name=name)
+            _log.warning("remote secret has another owner; not deleted", destination=self._destination_key, name=name)
         with self._store.view.transaction() as tx:
-            if (association := self._store.get_association(self._key, self._secret_id, tx)) is not None:
+            if (association := self._store.get_association(self._destination_key, self._secret_id, tx)) is not None:
                 names = {other_name: key for other_name, key in association.names.items() if other_name != name}
-                self._store.put_association(tx, self._key, self._secret_id, replace(association, names=names))
-                self._store.put_remote(tx, self._key, name, None)
+                self._store.put_association(
+                    tx, self._destination_key, self._secret_id, replace(association, names=names)
+                )
+                self._store.put_remote(tx, self._destination_key, name, None)
         await tx.commit()
 
-    async def _store_success(self, planned: Association, status: SyncStatus) -> None:
+    async def _store_success(self, original: Association, status: SyncStatus) -> None:
         store, now = self._store, self._components.now()
         with store.view.transaction() as tx:
-            association = store.get_association(self._key, self._secret_id, tx)
+            association = store.get_association(self._destination_key, self._secret_id, tx)
             if association is None:
                 return
-            resend_at = now + RESEND_DELAY_SECONDS if planned.is_sending else association.resend_at
+            resend_at = now + RESEND_DELAY_SECONDS if original.is_sending else association.resend_at
             association = replace(association, error="", failure_count=0, is_sending=False, resend_at=resend_at)
-            if association.change_count != planned.change_count:
+            if association.change_count != original.change_count:
                 # Move it to the end of the queue, so that it cannot starve other associations.
-                store.put_association(tx, self._key, self._secret_id, replace(association, due_at=now))
+                store.put_association(tx, self._destination_key, self._secret_id, replace(association, due_at=now))
             elif self._is_removed:
-                store.put_association(tx, self._key, self._secret_id, None)
+                store.put_association(tx, self._destination_key, self._secret_id, None)
             else:
                 due_at = min(filter(None, (resend_at, self._next_change_time)), default=0.0)
                 store.put_association(
-                    tx, self._key, self._secret_id, replace(association, status=status, updated_at=now, due_at=due_at)
+                    tx,
+                    self._destination_key,
+                    self._secret_id,
+                    replace(association, status=status, updated_at=now, due_at=due_at),
                 )
         await tx.commit()
         self._count_delivery(status)
-        if planned.status is SyncStatus.PENDING:
+        if original.status is SyncStatus.PENDING:
             delay = self._components.metrics.summary("secrets_sync.delay", destination_type=self._destination.type)
-            delay.observe(max(0.0, now - planned.updated_at) * 1000)
+            delay.observe(max(0.0, now - original.updated_at) * 1000)
 
-    async def _store_failure(self, planned: Association, error: Exception) -> None:
+    async def _store_failure(self, original: Association, error: Exception) -> None:
         store, now = self._store, self._components.now()
         status, backoff, message = classify_error(error)
         with store.view.transaction() as tx:
-            association = store.get_association(self._key, self._secret_id, tx)
+            association = store.get_association(self._destination_key, self._secret_id, tx)
             if association is None:
                 return
             failure_count = association.failure_count + 1
             retry_at = now + backoff.compute_delay(failure_count)
-            is_in_doubt = planned.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
+            is_in_doubt = original.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
             association = replace(
                 association, error=message, failure_count=failure_count, is_sending=is_in_doubt, due_at=now
             )
-            if association.change_count == planned.change_count:
+            if association.change_count == original.change_count:
                 due_at = min(
                     filter(None, (retry_at if self._should_retry else 0.0, self._next_change_time)), default=0.0
                 )
                 association = replace(association, status=status, updated_at=now, due_at=due_at)
-            store.put_association(tx, self._key, self._secret_id, association)
+            store.put_association(tx, self._destination_key, self._secret_id, association)
         await tx.commit()
         if isinstance(error, SystemUnreachable | SystemRejected):
             self._session.retry_at = min(retry_at, now + OUTAGE_BACKOFF.max_seconds)
         if status is not SyncStatus.PENDING:
             self._count_delivery(status)
-            if message != planned.error:
-                _log.warning("secret not synced", destination=self._key, secret=self._secret_id, error=message)
+            if message != original.error:
+                _log.warning(
+                    "secret not synced", destination=self._destination_key, secret=self._secret_id, error=message
+                )
 
     def _count_delivery(self, status: SyncStatus) -> None:
         labels = {"destination_type": self._destination.type, "status": status.value}

@@ -23,16 +23,16 @@ from strongroom_node.sync.records import SECRET_PATH, Destination
 from strongroom_node.sync.store import SyncStore
 from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.sync.config import require_upgraded_cluster
-from strongroom_node.system.sync.task import compute_owner, wait_for_task
+from strongroom_node.system.sync.task import compute_owner_tag, wait_for_task
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 DESTINATIONS_MAX: Final = 200
-"""Per namespace. A KV write queues its secret for each of them in one transaction, which takes up to 20 ms."""
+"""Maximum destinations per namespace. A KV write queues its secret for each in one transaction, in up to 20 ms."""
 REMOVALS_CHECKED_MAX: Final = 256
-"""A destination with more associations than this needs `purge`, even if they are all being removed."""
+"""Maximum associations that a deletion checks. With more, it needs `purge`, even if all are being removed."""
 
 NAME_FIELD: Final = Text("Name of the destination.", max_length=128)
 _NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
@@ -66,7 +66,7 @@ def require_destination(store: SyncStore, key: str, tx: Transaction | None = Non
     return destination
 
 
-def require_not_purged(destination: Destination) -> None:
+def require_not_being_deleted(destination: Destination) -> None:
     """Raise BadRequest if a destination is being deleted."""
     if destination.purged_at:
         raise BadRequest(f"the sync destination {destination.key} is being deleted")
@@ -148,7 +148,7 @@ def _apply_fields(
 
 async def _resolve_location(engine: "SystemEngine", destination: Destination) -> str:
     """Validate a destination's settings, and return where its secrets are. Raises BadRequest."""
-    client = await create_client(destination, compute_owner(engine, destination.key), engine.system)
+    client = await create_client(destination, compute_owner_tag(engine, destination.key), engine.system)
     await client.close()
     return client.location
 
@@ -156,7 +156,7 @@ async def _resolve_location(engine: "SystemEngine", destination: Destination) ->
 async def _require_readable_secrets(engine: "SystemEngine", request: Request, key: str) -> None:
     """Raise PermissionDenied unless the caller may read each of a destination's secrets.
 
-    That includes those that are being removed: a removal may first repeat a creation, which sends the value.
+    This includes secrets that are being removed: a removal may first retry the creation, which sends the value.
     """
     components = engine.components
     caller = await load_caller(components, request)
@@ -195,7 +195,7 @@ async def write_destination(
             await _require_readable_secrets(engine, request, key)
     with store.view.transaction() as tx:
         current = store.get_destination(key, tx)
-        if (current and _strip_progress(current)) != (before and _strip_progress(before)):
+        if (current and _strip_sweep_state(current)) != (before and _strip_sweep_state(before)):
             raise BadRequest(f"the sync destination {key} was modified concurrently; check it and retry")
         if current is None and len(store.list_destinations(tx)) >= DESTINATIONS_MAX:
             raise BadRequest(f"a namespace can have at most {DESTINATIONS_MAX} sync destinations")
@@ -211,12 +211,12 @@ async def write_destination(
     return Response(data=_describe_destination(after))
 
 
-def _strip_progress(destination: Destination) -> Destination:
+def _strip_sweep_state(destination: Destination) -> Destination:
     return replace(destination, sweep_after=None, is_sweep_forced=False)
 
 
 async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
-    """Delete a destination. Its task first removes the associations; the response describes it if that takes long."""
+    """Delete a destination once its task has removed the associations. Return the destination if it still exists."""
     store, key = engine.components.sync, f"{kind.name}/{request.get('name')}"
     is_abandoned = bool(request.get("force_delete", False))
     with store.view.transaction() as tx:

@@ -1,4 +1,4 @@
-"""The task of one destination, which processes its queue on the active node. Only this task calls its API."""
+"""The task of one destination, which processes its queue on the active node. No other code calls the destination."""
 
 import asyncio
 from collections.abc import Callable
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 CONCURRENT_DELIVERIES_MAX: Final = 8
-"""At 100 ms for each call, this stays near the cloud providers' quotas of 10 to 50 writes a second."""
+"""Concurrent deliveries per destination. At 100 ms per call, this is near the cloud quotas of 10 to 50 writes/s."""
 PAUSED_POLL_SECONDS: Final = 60.0
 """How often a destination with queued changes checks whether sync has been resumed."""
 
 RESPONSE_WAIT_SECONDS: Final = 15.0
-"""How long a request waits for the task: longer than a call's timeout, and than the task delay after a failover."""
+"""How long a request waits for the task. It exceeds a call's timeout and the delay of tasks after a failover."""
 RESPONSE_POLL_SECONDS: Final = 0.02
 
 
-def compute_owner(engine: "SystemEngine", key: str) -> str:
+def compute_owner_tag(engine: "SystemEngine", key: str) -> str:
     """Return the value of a destination's owner tag. It survives a restore, and the destination's re-creation."""
     return compute_digest(f"{engine.mount.uuid}/{key}")
 
@@ -43,12 +43,12 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
             if due_time <= now() + 0.001
         ]
         if not due_secret_ids:
-            if await _requeue_entries_from_future(store, key, now()):
+            if await _requeue_future_dated_entries(store, key, now()):
                 continue
             break
         if store.get_config().disabled and not destination.is_abandoned:
             return now() + PAUSED_POLL_SECONDS
-        session = DestinationSession(engine, destination, compute_owner(engine, key))
+        session = DestinationSession(engine, destination, compute_owner_tag(engine, key))
         deliveries = (Delivery(session, secret_id).run() for secret_id in due_secret_ids)
         for outcome in await asyncio.gather(*deliveries, return_exceptions=True):
             if isinstance(outcome, BaseException):
@@ -63,7 +63,7 @@ async def process_queue(engine: "SystemEngine", key: str) -> float | None:
         return next((due_time for due_time, _ in store.list_queue(key, 1, tx)), None)
 
 
-async def _requeue_entries_from_future(store: SyncStore, key: str, now: float) -> bool:
+async def _requeue_future_dated_entries(store: SyncStore, key: str, now: float) -> bool:
     """Requeue the first entries if a clock that ran ahead gave them future timestamps. Return whether any had one."""
     is_requeued = False
     with store.view.transaction() as tx:

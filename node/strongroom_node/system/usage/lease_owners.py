@@ -1,7 +1,7 @@
 """`sys/leases/owners` and `sys/leases/revoke-owner`: leases by application.
 
 Each request scans the leases in slices, up to a deadline, and returns a cursor if more remain. The scan bypasses the
-record cache, from which it would evict the tokens in use.
+record cache, so that it does not evict the tokens that are in use.
 """
 
 from collections import defaultdict
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 DEADLINE_SECONDS: Final = 10.0
-"""Well below the timeouts of clients and load balancers. It covers a few hundred thousand leases."""
+"""Time limit of one scan, well below client and load balancer timeouts. It covers a few hundred thousand leases."""
 
 SLICE_LEASES: Final = 64
-"""Leases that are listed, or owners that are described, at once: about a millisecond."""
+"""Number of leases to list, or of owners to describe, in one slice. A slice takes about a millisecond."""
 
 IDLE_FACTOR: Final = 1.0
 """A scan idles as long as it works, so that all scans together take at most half of a core."""
@@ -74,7 +74,7 @@ class _LeaseScan:
         self._associated_data = msgspec.json.encode([request.token, "leases", self._owner_id])
         cursor = request.get("after", "")
         self._after = decrypt_cursor(self._key, self._associated_data, cursor).name if cursor else ""
-        self._is_full = False
+        self._is_page_full = False
 
     async def run(self, visit: Callable[[OwnedLease], bool]) -> dict[str, Any]:
         """Call `visit` for each lease of the request's owner, or of all, until it returns False.
@@ -87,13 +87,13 @@ class _LeaseScan:
         while True:
             lease_ids = leases.walk("", self._after, SLICE_LEASES)
             await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
-            if len(lease_ids) < SLICE_LEASES and not self._is_full:
+            if len(lease_ids) < SLICE_LEASES and not self._is_page_full:
                 return {"hidden": self._hidden_count, "next": ""}
-            if self._is_full or components.now() >= deadline:
+            if self._is_page_full or components.now() >= deadline:
                 cursor = encrypt_cursor(self._key, self._associated_data, ScanPosition(name=self._after))
                 page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
                 # Counting needs a pass over all keys, which is too expensive for a short page.
-                if is_first_page and (self._scanned_count >= LEASES_MAX or not self._is_full):
+                if is_first_page and (self._scanned_count >= LEASES_MAX or not self._is_page_full):
                     page["total"] = await count_keys(leases, "", IDLE_FACTOR)
                 return page
 
@@ -108,21 +108,21 @@ class _LeaseScan:
                 if self._is_denied(lease):
                     self._hidden_count += 1
                 elif not visit(lease):
-                    self._is_full = True
+                    self._is_page_full = True
                     return
             self._after = lease_id
             self._scanned_count += 1
 
     def _is_denied(self, lease: OwnedLease) -> bool:
-        """Return whether a `deny` applies to a lease's issuing path, or a `deny` or condition to a request for it."""
+        """Return whether a lease's issuing path is denied, or its lookup or revocation is denied or conditional."""
         if self._acl.is_root:
             return False
         names = (lease.id, get_folder(lease.id))
         return self._paths.is_denied(lease.path) or any(
-            self._is_restricted(prefix + name) for prefix in self._prefixes for name in names
+            self._is_denied_or_conditional(prefix + name) for prefix in self._prefixes for name in names
         )
 
-    def _is_restricted(self, path: str) -> bool:
+    def _is_denied_or_conditional(self, path: str) -> bool:
         operation = Operation.LIST if path.endswith("/") else Operation.UPDATE
         return is_explicitly_denied(self._acl, path) or bool(self._acl.find_conditional_permissions(operation, path))
 

@@ -26,7 +26,7 @@ _ALLOWED: Final = _PathAccess(is_listable=True, is_readable=True)
 class PathFilter:
     """A path is visible to a caller who may list its folder, or may read it by a rule that names it. A `deny` wins.
 
-    KV secrets follow the rules of `sys/search`. A path that contains no name needs only some access to its mount.
+    KV secrets follow the rules of `sys/search`. A path without parameters needs only some access to its mount.
     """
 
     def __init__(self, components: Components, acl: ACL) -> None:
@@ -35,7 +35,7 @@ class PathFilter:
         self._cache: dict[str, _PathAccess] = {}
 
     def is_visible(self, path: str) -> bool:
-        """Return whether the caller may see a full API path that a tool has found."""
+        """Return whether the caller may see a full API path that it did not supply itself."""
         return self._get_access(path).is_listable
 
     def is_supplied_path_visible(self, path: str) -> bool:
@@ -89,9 +89,9 @@ class PathFilter:
         if is_explicitly_denied(acl, path) or is_explicitly_denied(acl, folder):
             return _DENIED
         is_readable, permission = acl.check(Operation.READ, path).allowed, acl.find_permission(Operation.READ, path)
-        is_in_policy = is_readable and permission is not None and permission.pattern.endswith(path)
+        is_named_by_rule = is_readable and permission is not None and permission.pattern.endswith(path)
         return _PathAccess(
-            is_listable=is_in_policy or acl.check(Operation.LIST, folder).allowed, is_readable=is_readable
+            is_listable=is_named_by_rule or acl.check(Operation.LIST, folder).allowed, is_readable=is_readable
         )
 
     def _is_former_secret_denied(self, path: str) -> bool:

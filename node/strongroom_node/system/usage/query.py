@@ -67,13 +67,13 @@ class UsageQuery:
         self.counting_since = 0
         """The time since which all nodes have counted this namespace's requests; 0 if some have not started."""
 
-    async def start(self, period_seconds: float, seconds_max: float = RETENTION_SECONDS) -> None:
+    async def start(self, period_seconds: float, period_seconds_max: float = RETENTION_SECONDS) -> None:
         """Flush the counters of all nodes, and select the last `period_seconds`. Raises BadRequest."""
         usage = self.engine.components.usage
         if not usage.process_counters.is_enabled or usage.process_counters.flush_cluster is None:
             raise BadRequest("requests are not counted, because the server has disable_usage_tracking = true")
-        if not 0 < period_seconds <= seconds_max:
-            raise BadRequest(f"the period must be positive and at most {seconds_max // 86_400:.0f} days")
+        if not 0 < period_seconds <= period_seconds_max:
+            raise BadRequest(f"the period must be positive and at most {period_seconds_max // 86_400:.0f} days")
         coverage = await usage.process_counters.flush_cluster()
         self.counting_since = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
         self.since = self.engine.components.now() - period_seconds
@@ -90,7 +90,7 @@ class UsageQuery:
             )
 
     async def load(self, select: Callable[[CounterKey], bool]) -> dict[CounterKey, Total]:
-        """Merge the selected counters of the period. They include those that the caller may not see."""
+        """Merge the selected counters of the period. The result includes counters that the caller may not see."""
         counters = self.engine.components.usage.counters
         return (await counters.load(self.since, lambda chunk: (item for item in chunk if select(item[0])))).totals
 
@@ -99,7 +99,7 @@ class UsageQuery:
         return self.paths.is_visible(key.path) if key.kind is PathKind.EXACT else self.paths.is_mount_visible(key.path)
 
     def describe_caller(self, caller: Caller) -> dict[str, Any]:
-        """Name a caller as `sys/leases/owners` does."""
+        """Describe a caller in the format of `sys/leases/owners`."""
         description = describe_owner(self.engine.components, caller.owner)
         if caller == ANONYMOUS:
             description["name"] = "unauthenticated"

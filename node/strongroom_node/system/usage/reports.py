@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 LEASE_SCAN_SECONDS_MAX: Final = 30.0
-"""Half of the clients' default timeout. It covers about a million leases."""
+"""Time limit of a report's lease scan: half of the clients' default timeout. It covers about a million leases."""
 
 OWNERS_MAX: Final = 50_000
 """Maximum distinct callers in a report; sorting them takes about 10 ms. Further ones count as unauthenticated."""
@@ -132,10 +132,10 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.components.usage
     limit = parse_limit(request)
     await query.start(request.get("since"))
-    baseline, warnings, end = usage.censuses.find(query.since), [], engine.components.now()
-    if baseline is None or baseline.time > query.since:
+    start_census, warnings, end = usage.censuses.find(query.since), [], engine.components.now()
+    if start_census is None or start_census.time > query.since:
         warnings.append("No census exists from the start of the requested period; a shorter period is shown.")
-    start = query.since if baseline is None else baseline.time
+    start = query.since if start_census is None else start_census.time
     sizes = await usage.count_records(FOREGROUND_DELAY_FACTOR)
     issued: defaultdict[Group, Tally[Owner]] = defaultdict(Tally)
 
@@ -151,18 +151,16 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
             raise BadRequest("there are too many leases to count now, and the first census is not complete yet")
         sizes, end = Tally(dict(latest.sizes)), latest.time
         warnings.append("There are too many leases to count now. Sizes are those of the latest census.")
-    baseline_sizes = {} if baseline is None else dict(baseline.sizes)
+    start_sizes = {} if start_census is None else dict(start_census.sizes)
     groups = []
-    async for group in iter_in_slices(engine, {*baseline_sizes, *dict(sizes.most_common(GROUPS_MAX))}):
+    async for group in iter_in_slices(engine, {*start_sizes, *dict(sizes.most_common(GROUPS_MAX))}):
         if _is_group_visible(query, group):
-            has_baseline = baseline is not None and (group in baseline_sizes or len(baseline_sizes) < GROUPS_MAX)
-            change = sizes[group] - baseline_sizes.get(group, 0) if has_baseline else None
-            main_owner = _describe_main_owner(engine, issued[group])
-            groups.append(
-                {"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **main_owner}
-            )
+            has_start_size = start_census is not None and (group in start_sizes or len(start_sizes) < GROUPS_MAX)
+            change = sizes[group] - start_sizes.get(group, 0) if has_start_size else None
+            top_owner = _describe_top_owner(engine, issued[group])
+            groups.append({"kind": group.kind, "path": group.path, "size": sizes[group], "change": change, **top_owner})
     groups.sort(key=lambda group: (-(group["change"] or 0), -group["size"], group["kind"], group["path"]))
-    period = {"from": baseline and format_time(baseline.time), "to": format_time(int(end))}
+    period = {"from": start_census and format_time(start_census.time), "to": format_time(int(end))}
     series = {"series": await _sum_daily_sizes(query, sizes)} if request.get("daily") else {}
     return Response(data={**period, "groups": groups[:limit], **series}, warnings=warnings)
 
@@ -172,7 +170,7 @@ def _is_group_visible(query: UsageQuery, group: Group) -> bool:
 
 
 async def _sum_daily_sizes(query: UsageQuery, current_sizes: Tally[Group]) -> list[dict[str, Any]]:
-    """Sum the visible groups by kind for each UTC day: from its last census, or as None if it has none."""
+    """Sum the visible groups by kind for each UTC day, using the day's last census. A day without one has None."""
     censuses, today = query.engine.components.usage.censuses, int(query.engine.components.now()) // DAY * DAY
     last_times = {time // DAY * DAY: time for time in censuses.list_times()}
     series = []
@@ -186,8 +184,8 @@ async def _sum_daily_sizes(query: UsageQuery, current_sizes: Tally[Group]) -> li
     return series
 
 
-def _describe_main_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[str, Any]:
-    """Name the owner of most of the live leases that were issued in the period."""
+def _describe_top_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[str, Any]:
+    """Describe the owner with the largest share of the live leases that were issued in the period."""
     if not issued:
         return {"owner": None, "owner_share": None}
     [(owner, count)] = issued.most_common(1)

@@ -24,17 +24,17 @@ INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, 
 async def report_requests(engine: "SystemEngine", request: Request) -> Response:
     """Return the totals of each interval of the period, oldest first. The last interval is still in progress."""
     interval, caller_id = request.get("interval"), request.get("caller")
-    step, seconds_max = INTERVALS[interval]
-    seconds = request.get("since") or seconds_max
-    if seconds > seconds_max:
-        raise BadRequest(f"a series by {interval} covers at most {seconds_max // HOUR}h; shorten the period")
+    step, period_seconds_max = INTERVALS[interval]
+    period_seconds = request.get("since") or period_seconds_max
+    if period_seconds > period_seconds_max:
+        raise BadRequest(f"a series by {interval} covers at most {period_seconds_max // HOUR}h; shorten the period")
     query = UsageQuery(engine, await load_caller_acl(engine, request))
-    await query.start(seconds)
+    await query.start(period_seconds)
     latest = int(engine.components.now()) // step * step
-    starts = range(latest - (math.ceil(seconds / step) - 1) * step, latest + 1, step)
+    starts = range(latest - (math.ceil(period_seconds / step) - 1) * step, latest + 1, step)
     query.since = starts[0]
 
-    @lru_cache(CHUNK_COUNTERS_MAX)  # an ID is a hash
+    @lru_cache(CHUNK_COUNTERS_MAX)  # computing an owner's ID needs a hash
     def is_selected(caller: Caller) -> bool:
         return not caller_id or caller.owner.id == caller_id
 

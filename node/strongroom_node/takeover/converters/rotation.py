@@ -36,7 +36,7 @@ def read_root_schedule(fields: JSONFields, now: float) -> RootSchedule:
 
 
 def _read_duration(fields: JSONFields, name: str) -> float:
-    """Return seconds. Vault 1.19.0 stored these fields in seconds, and other releases store nanoseconds."""
+    """Read a duration in seconds. Vault 1.19.0 stored seconds, and other releases store nanoseconds."""
     value = fields.integer(name)
     return float(value) if value < NANOSECONDS else value / NANOSECONDS
 

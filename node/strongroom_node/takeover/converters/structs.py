@@ -1,4 +1,4 @@
-"""Read Go structures: fields that have our names, and fields that old records lack."""
+"""Read Go structs whose field names match ours, and fields that old records lack or store in a legacy form."""
 
 from collections.abc import Callable
 from typing import Any, Final, TypeVar

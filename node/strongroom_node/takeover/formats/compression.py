@@ -10,7 +10,7 @@ from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.formats.protobuf import read_varint
 
 PLAIN_BYTES_MAX: Final = 64 << 20
-"""A mount table of 1 MiB, the most that Raft stores by default, expands to about 6 MiB."""
+"""Maximum decompressed size. A mount table of 1 MiB, the most that Raft stores by default, expands to about 6 MiB."""
 
 _GZIP_MAGIC: Final = b"G\x1f\x8b"
 _SNAPPY_MAGIC: Final = b"S\xff\x06\x00\x00sNaPpY"

@@ -19,16 +19,16 @@ from strongroom_node.takeover.errors import TakeoverFailed
 T = TypeVar("T")
 
 LISTING_BYTES_MAX: Final = 8 << 20
-"""About 60,000 keys."""
+"""Maximum size of one listing response: about 60,000 keys."""
 
 _TRANSACTION_KEYS_MAX: Final = 64
-"""Consul's limit before version 1.14."""
+"""Consul's limit on the operations of a transaction before version 1.14."""
 
 _TRANSACTION_BYTES_MAX: Final = 16 << 20
-"""A larger response is requested again in halves. By default, a value has at most 512 KiB."""
+"""Maximum response size; above it, the keys are requested in two halves. By default, a value has at most 512 KiB."""
 
 _PREFIX_BYTES_MAX: Final = 512
-"""Vault's keys differ long before this length, and the splitting must terminate regardless of the responses."""
+"""Longest prefix for splitting a listing, so that splitting always terminates. Vault's keys differ much earlier."""
 
 _REQUEST_TIMEOUT_SECONDS: Final = 300.0
 _INVALID_RESPONSE: Final = "the old storage: the response is not a valid Consul response"

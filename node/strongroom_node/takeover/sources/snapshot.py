@@ -12,13 +12,13 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.protobuf import read_varint
 
 RECORD_BYTES_MAX: Final = 64 << 20
-"""Twice Vault's default limit for a request, which bounds what `max_entry_size` can usefully be."""
+"""Maximum size of a source record: twice Vault's default request limit, above which `max_entry_size` is of no use."""
 
 _CHUNK_BYTES: Final = 1 << 20
 _SMALL_FILE_BYTES_MAX: Final = 1 << 20
 _BUFFER_BYTES: Final = 64 << 10
 _OVERHEAD_BYTES_MAX: Final = 1 << 20
-"""Everything in the archive that is not a file's content: headers, padding and trailing data."""
+"""Maximum total size of the archive's headers, padding and trailing data."""
 
 _VARINT_BYTES_MAX: Final = 10
 _KEY_TAG: Final = b"\x0a"
@@ -83,7 +83,7 @@ class SnapshotReader:
     def authenticate(self, unwrap: Callable[[bytes], bytes]) -> None:
         """Verify the checksums that the source's seal has encrypted. Raises TakeoverFailed.
 
-        Each record is authenticated by itself, but only this shows that none was removed or replaced by an older one.
+        The barrier authenticates each record, but only these checksums prove that none was removed or rolled back.
         """
         try:
             self._require_checksums(unwrap(self._files[_SEALED_CHECKSUMS_FILE]))

@@ -20,15 +20,15 @@ StorageReader = Callable[[Mapping[str, Any], Mapping[str, str], Runner], RecordS
 """Takes the stanza's settings and the environment."""
 
 _PAGE_ROWS: Final = 64
-"""At 1 MiB for a large value, a page stays within the memory limit."""
+"""Rows per query. Even with values of 1 MiB, a page stays within the memory limit."""
 
 _QUERY_TIMEOUT_SECONDS: Final = 300.0
 _DEPTH_MAX: Final = 256
-"""Each level holds a file descriptor. A key of more levels would exceed our 500 bytes."""
+"""Maximum directory depth, since each level holds a file descriptor. A deeper key exceeds our limit of 500 bytes."""
 
 
-def _read_file(settings: Mapping[str, Any], _environ: Mapping[str, str], _runner: Runner) -> RecordStream:
-    """Read the key `a/b` from the file `a/_b`."""
+def _read_file_storage(settings: Mapping[str, Any], _environ: Mapping[str, str], _runner: Runner) -> RecordStream:
+    """Yield the records of a `file` storage, which stores the key `a/b` in the file `a/_b`."""
     if not settings.get("path"):
         raise TakeoverFailed('the old storage "file" has no path')
     root = Path(settings["path"])
@@ -109,7 +109,7 @@ def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner
 
 READERS: Final[dict[str, StorageReader]] = {
     "consul": read_consul,
-    "file": _read_file,
+    "file": _read_file_storage,
     "mysql": _read_mysql,
     "postgresql": _read_postgresql,
 }

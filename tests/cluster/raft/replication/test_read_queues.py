@@ -32,13 +32,13 @@ def test_heartbeat_round_completes_only_the_leader_reads_queued_before_it() -> N
 def test_follower_has_one_read_request_in_flight() -> None:
     reads, results = FollowerReads(100), []
     reads.add(results.append, 10)
-    assert reads.next_request_number(0, 1) == 101
+    assert reads.start_request_if_due(0, 1) == 101
     reads.add(results.append, 10)
-    assert reads.next_request_number(0.5, 1) == 0
+    assert reads.start_request_if_due(0.5, 1) == 0
     reads.on_read_reply(100, 5)  # a reply from before a restart
     reads.on_read_reply(101, 0)  # the contacted node is not the leader
-    assert reads.next_request_number(0.9, 1) == 0
-    assert reads.next_request_number(1.0, 1) == 102
+    assert reads.start_request_if_due(0.9, 1) == 0
+    assert reads.start_request_if_due(1.0, 1) == 102
     reads.on_read_reply(101, 4)  # too late
     reads.on_read_reply(102, 6)
     reads.complete_ready(5)
@@ -46,9 +46,9 @@ def test_follower_has_one_read_request_in_flight() -> None:
     reads.complete_ready(6)
     assert results == [6, 6]
     reads.add(results.append, 10)
-    reads.next_request_number(2, 1)
+    reads.start_request_if_due(2, 1)
     reads.schedule_retry()
-    assert reads.next_request_number(2, 1) == 104
+    assert reads.start_request_if_due(2, 1) == 104
     reads.expire(11)
     assert results[-1] is None
     assert reads.is_idle
@@ -127,7 +127,7 @@ def test_leader_read_is_not_completed_without_a_heartbeat_round() -> None:
 def test_follower_read_is_not_completed_by_the_reply_to_an_earlier_request() -> None:
     reads, early, late = FollowerReads(100), [], []
     reads.add(early.append, 10)
-    number = reads.next_request_number(0, 1)
+    number = reads.start_request_if_due(0, 1)
     reads.add(late.append, 10)
     reads.on_read_reply(number + 1, 4)
     reads.on_read_reply(number, 5)

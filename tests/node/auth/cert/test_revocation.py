@@ -230,14 +230,14 @@ async def test_crl_deleted_during_a_fetch_stays_deleted(cert, ca, server, monkey
     for body in (ca.revoke(ca.issue("ann")), ca.revoke(ca.issue("bob"))):
         server.add_response("GET", "crl", body)
     await cert.request("update", "crls/one", {"url": f"{server.address}/v1/crl"})
-    fetch = revocation._fetch
+    fetch = revocation._fetch_crl
 
     async def fetch_then_delete(engine, url):
         result = await fetch(engine, url)
         await cert.request("delete", "crls/one")
         return result
 
-    monkeypatch.setattr(revocation, "_fetch", fetch_then_delete)
+    monkeypatch.setattr(revocation, "_fetch_crl", fetch_then_delete)
     await ENGINE.periodic(cert.engine)
     assert len(server.requests) == 2
     assert not cert.engine.load_crls()

@@ -301,7 +301,7 @@ async def test_forged_recovery_key_verifier_is_not_trusted(node):
     planted = build_verifier(b"g" * 32, barrier.get_plain(RECOVERY_KEY_PATH), planted_key)
     await barrier.put_plain({RECOVERY_VERIFIER_PATH: barrier.get_plain(RECOVERY_VERIFIER_PATH)[:32] + planted[32:]})
     with pytest.raises(UnwrapFailed, match="does not match"):
-        await node.seal_manager.key_store.authenticate_offline(planted_key)
+        await node.seal_manager.key_store.authenticate_with_verifier(planted_key)
 
 
 async def test_recovery_keys_retired_by_an_older_version_are_rejected(node, old_kms):

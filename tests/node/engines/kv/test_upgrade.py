@@ -49,7 +49,7 @@ async def test_requests_are_rejected_until_the_upgrade_completes(v1, monkeypatch
         await v1.request("update", f"s{number}", {"v": number})
     v2 = remount_as_v2(v1)
     with pytest.raises(BadRequest, match="Upgrading from non-versioned to versioned data"):
-        await upgrade.finish_upgrade(v2.engine, seconds_max=-1)
+        await upgrade.finish_upgrade(v2.engine, timeout_seconds=-1)
     assert len(v2.view.walk("unversioned/")) == 7
     assert (await v2.body("read", "data/s6"))["data"] == {"v": 6}
     assert v2.engine.is_upgraded

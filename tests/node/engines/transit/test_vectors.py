@@ -68,7 +68,7 @@ def test_hmac_matches_the_vector(vector):
 @parametrize_vectors("ed25519")
 def test_ed25519_matches_the_vector(vector):
     secret, public, message, signature = decode_hex_fields(vector, "secret", "public", "message", "signature")
-    stored = versions.build_record_from_ed25519(ed25519.Ed25519PrivateKey.from_private_bytes(secret))
+    stored = versions.build_ed25519_record_with_hmac_key(ed25519.Ed25519PrivateKey.from_private_bytes(secret))
     assert stored.secret == secret + public
     version = Ed25519Version(stored)
     options = SignatureOptions(HASHES["sha2-256"])

@@ -8,7 +8,7 @@ import threading
 import pytest
 from support.harness.raft_node import Body, running_raft_node
 
-from strongroom_node.ha.snapshots.stream import SAVES_MAX
+from strongroom_node.ha.snapshots.stream import CONCURRENT_SNAPSHOTS_MAX
 from strongroom_node.sdk.errors import Sealed, Unavailable
 from strongroom_storage.errors import BarrierSealed
 
@@ -65,7 +65,7 @@ async def test_closing_the_stream_releases_the_read_view(node):
 
 
 async def test_concurrent_saves_are_bounded(node):
-    streams = [await open_stream(node) for _ in range(SAVES_MAX + 1)]
+    streams = [await open_stream(node) for _ in range(CONCURRENT_SNAPSHOTS_MAX + 1)]
     for stream in streams[:-1]:
         await anext(stream)
     assert isinstance(await node.expect_error("read", SNAPSHOT), Unavailable)

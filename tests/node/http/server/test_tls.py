@@ -8,7 +8,7 @@ import pytest
 import trustme
 from support.harness.edge import edge, message
 
-from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, load_certificates
+from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, reload_certificates
 from strongroom_node.http.settings import TLSSettings
 
 EC, RSA = trustme.KeyType.ECDSA, trustme.KeyType.RSA
@@ -200,7 +200,7 @@ def test_pem_files_with_a_byte_order_mark_or_crlf_are_accepted(tmp_path, ca, cha
 def test_reloading_certificates_into_a_plain_ssl_context_raises_type_error(tmp_path):
     """Otherwise it would silently keep serving its old certificate."""
     with pytest.raises(TypeError):
-        load_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), build_settings(tmp_path))
+        reload_certificates(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), build_settings(tmp_path))
 
 
 @pytest.mark.integration

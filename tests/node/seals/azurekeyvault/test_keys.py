@@ -11,7 +11,7 @@ from support.servers.server import running_production
 from support.suites.seal_suite import KEY, SealSuite
 
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.seal_environment import with_environment
+from strongroom_node.config.seal_environment import apply_seal_environment
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.wrapped import WrappedKey, seal_wrapped
@@ -137,7 +137,7 @@ def test_environment_variables_take_precedence_over_the_stanza():
     variables = {"VAULT_AZUREKEYVAULT_KEY_NAME": "key", "AZURE_TENANT_ID": "tenant", "AZURE_AD_RESOURCE": "hsm.example"}
     stanza = SealConfig(KIND, settings={"vault_name": "vault", "key_name": "old", "tenant_id": "old"})
     expected = {"vault_name": "vault", "key_name": "key", "tenant_id": "tenant", "resource": "hsm.example"}
-    assert with_environment(stanza, variables).settings == expected
+    assert apply_seal_environment(stanza, variables).settings == expected
 
 
 def test_server_auto_unseals_and_picks_up_a_key_rotation(tmp_path, vault, settings):

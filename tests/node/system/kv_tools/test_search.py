@@ -131,7 +131,7 @@ def is_visible(rules, read_prefixes, list_prefix, name):
 
 @pytest.mark.integration
 async def test_search_returns_exactly_the_visible_names_under_random_policies(node, monkeypatch):
-    monkeypatch.setattr(search_module, "SLICE_NAMES", 3)  # so that hidden folders are skipped
+    monkeypatch.setattr(search_module, "NAMES_PER_PAGE", 3)  # so that hidden folders are skipped
     names = sorted("/".join(components) for depth in (1, 2, 3) for components in itertools.product("ab", repeat=depth))
     await write_v1_secrets(node, names)
     for name in names:
@@ -194,7 +194,7 @@ async def test_large_search_yields_to_the_event_loop_stops_at_its_deadline_and_r
     assert search_module.DEADLINE_SECONDS <= node.time - start < search_module.DEADLINE_SECONDS + 1
     ticks.clear()
     assert await find_paths(node, text="77", limit=1000) == [f"v1/{name}" for name in names if "77" in name]
-    assert len(ticks) >= len(names) // search_module.SLICE_NAMES
+    assert len(ticks) >= len(names) // search_module.NAMES_PER_PAGE
 
 
 @pytest.mark.usefixtures("ticks")

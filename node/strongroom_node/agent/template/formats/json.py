@@ -13,8 +13,8 @@ from strongroom_node.gotemplate.literals import format_float, quote
 from strongroom_node.gotemplate.times import RFC3339_NANO, Time
 from strongroom_node.gotemplate.values import Nil, Number, Struct, is_invalid_byte, name_type, sort_items
 
-_SPECIAL: Final = re.compile('["\\\\\0-\x1f\u2028\u2029\udc80-\udcff]')
-_SPECIAL_IN_HTML: Final = re.compile(_SPECIAL.pattern + "|[<>&]")
+_NEEDS_ESCAPE: Final = re.compile('["\\\\\0-\x1f\u2028\u2029\udc80-\udcff]')
+_NEEDS_ESCAPE_IN_HTML: Final = re.compile(_NEEDS_ESCAPE.pattern + "|[<>&]")
 _SHORT_ESCAPES: Final = {'"': '\\"', "\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 _ERROR_CONTEXTS: Final = {
     "Expecting value": "looking for beginning of value",
@@ -27,11 +27,11 @@ _ERROR_CONTEXTS: Final = {
 
 def encode_json(value: Any, indent: str, *, escape_html: bool) -> str:
     """Encode a value with sorted keys. Raises TypeError if JSON cannot represent it."""
-    return _encode(value, _SPECIAL_IN_HTML if escape_html else _SPECIAL, indent, "\n" if indent else "")
+    return _encode(value, _NEEDS_ESCAPE_IN_HTML if escape_html else _NEEDS_ESCAPE, indent, "\n" if indent else "")
 
 
 def escape_character(match: re.Match[str]) -> str:
-    """Return the escape sequence of a character, which JSON and TOML share."""
+    """Return the escape sequence of the matched character. JSON and TOML use the same sequences."""
     character = match[0]
     return _SHORT_ESCAPES.get(character) or f"\\u{0xFFFD if is_invalid_byte(character) else ord(character):04x}"
 

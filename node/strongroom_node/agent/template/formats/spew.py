@@ -9,7 +9,7 @@ from strongroom_node.gotemplate.values import Nil, NilPointer, Struct, name_type
 
 
 def dump_value(value: Any, line_prefix: str = "\n") -> str:
-    """Describe a value. `line_prefix` starts each further line."""
+    """Format a value as go-spew does. `line_prefix` is the line break and indentation before each further line."""
     if value is None:
         return "(interface {}) <nil>"
     header, inner_prefix = f"({name_type(value)}) ", line_prefix + " "

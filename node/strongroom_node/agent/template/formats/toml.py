@@ -13,12 +13,12 @@ from strongroom_node.gotemplate.literals import format_float
 from strongroom_node.gotemplate.times import RFC3339_NANO, Time
 from strongroom_node.gotemplate.values import AnyMap, Nil, Number, Struct, convert_number, name_type, sort_items
 
-_SPECIAL: Final = re.compile('["\\\\\0-\x1f\x7f]')
+_NEEDS_ESCAPE: Final = re.compile('["\\\\\0-\x1f\x7f]')
 _FIXED_POINT_EXPONENTS: Final = range(-400, 400)  # covers every float, so none uses scientific notation
 
 
 def encode_toml(value: Any) -> str:
-    """Encode a map as a document, or any other value as itself. Raises FunctionError."""
+    """Encode a map as a document, or any other value as an inline value. Raises FunctionError."""
     if value is None or _is_table_array(value):
         raise FunctionError("toTOML: toml: top-level values must be Go maps or structs")
     if not _is_table(value):
@@ -81,7 +81,7 @@ def _encode_inline(value: Any) -> str:
 
 def _encode_scalar(value: Any) -> str:
     if isinstance(value, str):
-        return f'"{replace_matches(_SPECIAL, escape_character, value)}"'
+        return f'"{replace_matches(_NEEDS_ESCAPE, escape_character, value)}"'
     if isinstance(value, int):
         return format_value(value)
     if isinstance(value, float):

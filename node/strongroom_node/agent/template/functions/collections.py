@@ -81,7 +81,7 @@ def _make_writable(mapping: dict[str, Any]) -> dict[str, Any]:
 
 
 def _merge(target: dict[str, Any], source: dict[str, Any], *, override: bool, depth: int = 0) -> dict[str, Any]:
-    """Merge into the target itself, as Go's library does. Without `override`, only empty values are replaced."""
+    """Merge into `target` in place, as Go's library does. Without `override`, only empty values are replaced."""
     if depth > DEPTH_MAX:  # merging a map into a part of itself creates a cycle
         raise FunctionError(f"a value is nested more than {DEPTH_MAX} levels deep")
     for key, value in list(source.items()):
@@ -311,7 +311,7 @@ _WITH_MUST_VARIANT: Final[dict[str, Function]] = {
     "uniq": _drop_duplicates,
     "without": _drop_items,
 }
-"""Sprig's `mustFirst` returns an error where `first` panics. A template cannot tell the difference."""
+"""Sprig functions with a `must` variant, which returns an error instead of panicking. Templates see no difference."""
 
 COLLECTION_FUNCTIONS: Final[dict[str, Function]] = {
     "contains": _contains,

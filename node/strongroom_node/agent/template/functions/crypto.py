@@ -1,6 +1,6 @@
 """Sprig's functions on passwords, keys and certificates. Their libraries are imported on first use.
 
-They block the agent, so each is charged the steps that would take as long: 1,000 steps for about 3 ms.
+These functions block the agent, so each is charged to the evaluation's step budget: 1,000 steps for about 3 ms.
 """
 
 import base64
@@ -113,11 +113,11 @@ def _generate_key(context: FunctionContext, kind: str) -> str:
 
 
 def _build_custom_certificate(context: FunctionContext, certificate: str, key: str) -> Struct:
-    from strongroom_node.agent.template.local_certificates import load_pair  # noqa: PLC0415
+    from strongroom_node.agent.template.local_certificates import load_certificate_and_key  # noqa: PLC0415
 
     context.budget.spend(_SIGNATURE_STEPS)
     fields = {"Cert": decode_base64(certificate), "Key": decode_base64(key)}
-    load_pair(*fields.values())
+    load_certificate_and_key(*fields.values())
     return Struct(_CERTIFICATE_TYPE, fields)
 
 

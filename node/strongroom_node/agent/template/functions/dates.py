@@ -13,7 +13,7 @@ from strongroom_node.gotemplate.times import RFC3339, ZERO_TIME_UNIX_SECONDS, Ti
 from strongroom_node.gotemplate.values import INT_MAX, INT_MIN, Int64, is_integer, wrap_int64
 
 _DURATION: Final = re.compile(r"[-+]?(?:0|(?:[0-9.]{1,40}+(?:[nuµμm]?s|m|h))++)")
-"""Go's notation. Vault's settings also allow days and bare numbers."""
+"""Matches a duration in Go's notation. `parse_duration` alone would also accept days and bare numbers."""
 _ROUNDING_UNITS: Final = {
     "y": 365 * 24 * HOUR,
     "mo": 30 * 24 * HOUR,
@@ -61,8 +61,8 @@ def _round_duration(context: FunctionContext, duration: Any) -> str:
     elif type(duration) is str:
         with suppress(FunctionError):
             nanoseconds = _parse_duration(duration)
-    length = abs(nanoseconds)
-    return next((f"{length // unit}{name}" for name, unit in _ROUNDING_UNITS.items() if length > unit), "0s")
+    magnitude = abs(nanoseconds)
+    return next((f"{magnitude // unit}{name}" for name, unit in _ROUNDING_UNITS.items() if magnitude > unit), "0s")
 
 
 def _parse_duration(text: str) -> int:

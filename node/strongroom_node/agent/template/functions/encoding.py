@@ -148,7 +148,7 @@ def _dump(*values: Any) -> str:
 
 
 def _discard(*_values: Any) -> str:
-    """Print nothing where Vault's agent prints to standard output, which is the log of a container."""
+    """Print nothing. Vault's agent prints the values to standard output, which would leak them to a container's log."""
     return ""
 
 

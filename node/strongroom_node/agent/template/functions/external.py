@@ -27,7 +27,7 @@ from strongroom_node.gotemplate.signatures import shallow
 from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, to_bytes
 
 DEPENDENCIES_MAX: Final = 10_000
-"""Each dependency is a request, and each `writeToFile` a file, so a loop must not create a million of them."""
+"""The limit on an evaluation's dependencies, and on its `writeToFile` calls. Each costs a request or a file write."""
 
 
 def _parse_path(path: str, operation: str) -> str:
@@ -147,7 +147,7 @@ class ExternalFunctions:
         return self._look_up(HostAddress(" ".join(words))) or ""
 
     def write_file(self, path: str, user: str, group: str, mode: str, *arguments: str) -> str:
-        """Request a write of the last argument. The one before it may hold the flags `append` and `newline`."""
+        """Request a file write. `arguments` are optional flags (`append`, `newline`), then the contents."""
         if not arguments:
             raise FunctionError("missing the content argument")
         if not re.fullmatch("0*[0-7]{1,10}", mode):

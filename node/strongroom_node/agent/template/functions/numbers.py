@@ -34,7 +34,7 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("", "0", "f", "F", "false", "False", "FALSE"), False),
 }
 _DECIMAL_BITS_MAX: Final = 4096
-"""Four times the range of a float. It keeps a long product from taking quadratic time."""
+"""The size limit of an intermediate result: four times a float's range. Without it, products take quadratic time."""
 _DECIMAL_FLOAT: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 _SPECIAL_FLOAT: Final = re.compile(r"[+-]?inf(?:inity)?|nan", re.IGNORECASE | re.ASCII)
 
@@ -88,7 +88,7 @@ def _take_remainder(dividend: int, divisor: int) -> int:
 
 
 def _check_operand(name: str, value: Any) -> Any:
-    """Return a number. Unlike Go, this accepts a secret's number."""
+    """Validate an operand and return it as a number. Unlike in Go, a `json.Number` from a secret is accepted."""
     number = convert_number(value) if isinstance(value, Number) else value
     if is_integer(number) or (isinstance(number, float) and name != "modulo"):
         return number

@@ -16,7 +16,7 @@ _HOSTNAME: Final = re.compile(r"\[([0-9A-Fa-f.:]*+(?:%25[^\]]*+)?)\]|((?:[^\0- #
 _USERINFO: Final = re.compile("[A-Za-z0-9._:~!$&'()*+,;=%@-]*")
 
 
-def _clean(path: str) -> str:
+def _clean_path(path: str) -> str:
     check_items(path.count("/"))
     return posixpath.normpath(path).replace("//", "/")  # POSIX keeps two leading slashes
 
@@ -26,7 +26,7 @@ def _take_base(path: str) -> str:
 
 
 def _take_directory(path: str) -> str:
-    return _clean(path[: path.rfind("/") + 1])
+    return _clean_path(path[: path.rfind("/") + 1])
 
 
 def _take_extension(path: str) -> str:
@@ -101,7 +101,7 @@ def _join_url(parts: dict[str, Any]) -> str:
 
 PATH_FUNCTIONS: Final[dict[str, Function]] = {
     **dict.fromkeys(("sprig_base", "sprig_osBase"), _take_base),
-    **dict.fromkeys(("sprig_clean", "sprig_osClean"), _clean),
+    **dict.fromkeys(("sprig_clean", "sprig_osClean"), _clean_path),
     **dict.fromkeys(("sprig_dir", "sprig_osDir"), _take_directory),
     **dict.fromkeys(("sprig_ext", "sprig_osExt"), _take_extension),
     **dict.fromkeys(("sprig_isAbs", "sprig_osIsAbs"), _is_absolute),

@@ -1,4 +1,4 @@
-"""Regular expression functions. The text precedes the replacement in Sprig's functions, and follows it in Vault's."""
+"""Regular expression functions. Sprig's take the text before the replacement argument; Vault's take it after."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -26,7 +26,7 @@ def _replace(context: FunctionContext, pattern: str, replacement: str, text: str
     return context.compile_regex(pattern).replace_all(text, replacement)
 
 
-def _replace_text_first(context: FunctionContext, pattern: str, text: str, replacement: str) -> str:
+def _replace_with_sprig_argument_order(context: FunctionContext, pattern: str, text: str, replacement: str) -> str:
     return _replace(context, pattern, replacement, text)
 
 
@@ -72,7 +72,7 @@ PATTERN_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_mustRegexMatch": _match,
     **dict.fromkeys(("sprig_regexFind", "sprig_mustRegexFind"), _find),
     **dict.fromkeys(("sprig_regexFindAll", "sprig_mustRegexFindAll"), _find_all),
-    **dict.fromkeys(("sprig_regexReplaceAll", "sprig_mustRegexReplaceAll"), _replace_text_first),
+    **dict.fromkeys(("sprig_regexReplaceAll", "sprig_mustRegexReplaceAll"), _replace_with_sprig_argument_order),
     **dict.fromkeys(("sprig_regexReplaceAllLiteral", "sprig_mustRegexReplaceAllLiteral"), _replace_literally),
     **dict.fromkeys(("sprig_regexSplit", "sprig_mustRegexSplit"), _split),
 }

@@ -12,7 +12,7 @@ from strongroom_node.gotemplate.literals import quote
 from strongroom_node.gotemplate.values import StringList, StringMap, from_bytes, is_invalid_byte, to_bytes
 
 SPACES: Final = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
-"""Go's `unicode.IsSpace`. Python's own set also has four control characters."""
+"""The white space of Go's `unicode.IsSpace`. Python's `str.isspace` accepts four more control characters."""
 
 _WORD: Final = re.compile(r"\w++(?:['.:\xb7\u2018\u2019]\w++)*+")
 _IDENTIFIER_PART: Final = re.compile(r"U+(?=Ul)|U{2,}|Ul*|l+|0+|[_ ]+|\.[._]*|\?+")
@@ -58,7 +58,7 @@ def _classify_character(character: str) -> str:
 
 
 def _join_words(text: str, connector: str) -> str:
-    """Separate the words of an identifier: `HTTPServer` has two, and so have `http2xx` and `Bld4Floor`."""
+    """Lowercase an identifier's words and join them. `HTTPServer`, `http2xx` and `Bld4Floor` each have two words."""
     check_items(len(text))
     classes = text.translate({ord(character): _classify_character(character) for character in set(text)})
     parts = list(_IDENTIFIER_PART.finditer(classes))
@@ -155,14 +155,14 @@ def _cut_substring(start: int, end: int, text: str) -> str:
     return from_bytes(raw[max(start, 0) : end])
 
 
-def _split_exactly(separator: str, text: str) -> StringList:
+def _split_untrimmed(separator: str, text: str) -> StringList:
     check_items(text.count(separator))
     return StringList(text.split(separator) if separator else text)
 
 
 def _split(separator: str, text: str) -> StringList:
     text = _trim_space(text)
-    return _split_exactly(separator, text) if text else StringList()
+    return _split_untrimmed(separator, text) if text else StringList()
 
 
 def _split_to_map(entry_separator: str, key_separator: str, text: str) -> StringMap:
@@ -176,7 +176,7 @@ def _split_to_numbered_map(separator: str, text: str) -> StringMap:
 
 def _split_to_limited_map(separator: str, count: int, text: str) -> StringMap:
     """Split into at most `count` parts, or into all if it is negative."""
-    parts = _split_exactly(separator, text) if count else StringList()
+    parts = _split_untrimmed(separator, text) if count else StringList()
     if 0 < count < len(parts):
         parts[count - 1 :] = [separator.join(parts[count - 1 :])]
     return StringMap((f"_{index}", part) for index, part in enumerate(parts))
@@ -250,7 +250,7 @@ TEXT_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_snakecase": _to_snake_case,
     "sprig_sortAlpha": _sort_strings,
     "sprig_split": _split_to_numbered_map,
-    "sprig_splitList": _split_exactly,
+    "sprig_splitList": _split_untrimmed,
     "sprig_splitn": _split_to_limited_map,
     "sprig_squote": _quote_single,
     "sprig_substr": _cut_substring,

@@ -8,7 +8,7 @@ from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.values import UINT_MAX, Struct, Unsigned
 
 _LENGTH_MAX: Final = 512
-"""Far more than any version or constraint has. It bounds the backtracking of the patterns."""
+"""The length limit of a version or constraint. It is far above any real one, and bounds regex backtracking."""
 
 _LABEL: Final = r"[0-9A-Za-z-]++(?:\.[0-9A-Za-z-]++)*+"
 _VERSION: Final = re.compile(rf"v?([0-9]+(?:\.[0-9]+){{0,2}})(?:-({_LABEL}))?(?:\+({_LABEL}))?")
@@ -92,8 +92,8 @@ def _satisfies(version: _Version, operator: str, pattern: str, prerelease: str) 
     }[{"": "=", "=>": ">=", "=<": "<=", "~>": "~"}.get(operator, operator)]
 
 
-def _check_constraint(constraint: str, text: str) -> bool:
-    """Check a version. A prerelease satisfies only an alternative that names a prerelease."""
+def _meets_constraint(constraint: str, text: str) -> bool:
+    """Return whether a version meets a constraint. A prerelease meets only an alternative that names a prerelease."""
     alternatives = _RANGE.sub(r">=\g<low>, <=\g<high>", constraint[:_LENGTH_MAX]).split("||")
     if len(constraint) > _LENGTH_MAX or not all(map(_CONJUNCTION.fullmatch, alternatives)):
         raise FunctionError("improper constraint: {}", constraint)
@@ -107,5 +107,5 @@ def _check_constraint(constraint: str, text: str) -> bool:
 
 VERSION_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_semver": _parse_version,
-    "sprig_semverCompare": _check_constraint,
+    "sprig_semverCompare": _meets_constraint,
 }

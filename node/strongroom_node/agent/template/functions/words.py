@@ -46,7 +46,7 @@ def _remove_spaces(text: str) -> str:
 
 
 def _to_pascal_case(text: str) -> str:
-    """Capitalize each word, and remove one connector before it. A word in all capitals keeps only its first."""
+    """Capitalize each word, and remove one connector before it. An upper-case word keeps only its first capital."""
     check_items(len(text))
     runs = ["".join(run) for _, run in groupby(text, _CONNECTORS.__contains__)]
     parts = []

@@ -28,7 +28,7 @@ _NOT_FORWARDABLE: Final = (
 )
 SPECIAL_PURPOSE_RFC: Final = "6890"
 NOT_FORWARDABLE_RFC: Final = "4294967295"
-"""The number under which go-sockaddr lists the ranges that routers do not forward."""
+"""The pseudo RFC number under which go-sockaddr lists the ranges that routers do not forward."""
 
 _RFC_RANGES: Final = {
     "919": "255.255.255.255/32",

@@ -30,7 +30,7 @@ class _Entry(ctypes.Structure):
 def list_interface_addresses() -> list[InterfaceAddress]:
     """Return every IP address, in the order of the interfaces. Raises OSError."""
     libc, head = ctypes.CDLL(None, use_errno=True), ctypes.c_void_p()
-    default_name = _find_default_interface()
+    default_interface = _find_default_interface()
     if libc.getifaddrs(ctypes.byref(head)):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     try:
@@ -40,19 +40,19 @@ def list_interface_addresses() -> list[InterfaceAddress]:
             pointer = entry.next
             family = int.from_bytes(ctypes.string_at(entry.address, 2), sys.byteorder) if entry.address else 0
             if family in _ADDRESS_SPANS and entry.netmask:
-                addresses.append(_parse_entry(entry, family, default_name))
+                addresses.append(_parse_entry(entry, family, default_interface))
     finally:
         libc.freeifaddrs(head)
     indexes = {name: index for index, name in socket.if_nameindex()}
     return sorted(addresses, key=lambda interface: indexes.get(interface.name, 0))
 
 
-def _parse_entry(entry: _Entry, family: int, default_name: str) -> InterfaceAddress:
+def _parse_entry(entry: _Entry, family: int, default_interface: str) -> InterfaceAddress:
     offset, size = _ADDRESS_SPANS[family]
     prefix_length = int.from_bytes(ctypes.string_at(entry.netmask + offset, size)).bit_count()
     address = ip_interface((ctypes.string_at(entry.address + offset, size), prefix_length))
     name = os.fsdecode(entry.name).partition(":")[0]  # `eth0:1` is the label of an address on eth0
-    return InterfaceAddress(address, name, entry.flags, has_default_route=name == default_name)
+    return InterfaceAddress(address, name, entry.flags, has_default_route=name == default_interface)
 
 
 def _find_default_interface() -> str:

@@ -1,4 +1,4 @@
-"""One connection's instance of an external plugin."""
+"""The client of the external plugin instance that serves one database connection."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -16,7 +16,7 @@ from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_st
 T = TypeVar("T")
 
 CALL_TIMEOUT_SECONDS: Final = 25.0
-"""A revocation may need `Initialize` and `DeleteUser`, and the lease store allows it one minute."""
+"""Timeout of one plugin call. A revocation has one minute, and may need both `Initialize` and `DeleteUser`."""
 
 
 class PluginRejected(BadRequest):
@@ -76,8 +76,8 @@ class ExternalDatabase:
     async def _get_channel(self) -> PluginChannel:
         """Return an initialized instance.
 
-        After an error it is initialized again, unless other calls use it. The protocol has no error for an outage, so
-        only the failed login shows that revocations must wait instead of using up their attempts.
+        After a failed call, the instance is reinitialized unless other calls are using it. The protocol has no error
+        code for an outage, so only a failed login shows that revocations must wait instead of using up their attempts.
         """
         with self._connection().track_waiting():
             async with self._channel_lock:

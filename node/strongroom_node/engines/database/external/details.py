@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
 DETAILS_BYTES_MAX: Final = 256 * 1024
-"""Large enough for several certificate chains and keys."""
+"""Maximum encoded size of a connection's settings; enough for several certificate chains and keys."""
 DEPTH_MAX: Final = 16
 
 _SUPPORTED_TYPES: Final = "supported_credential_types"
@@ -32,7 +32,7 @@ def build_details(config: Config, password: str | None = None) -> dict[str, Any]
 
 
 def apply_details(config: Config, details: Mapping[str, Any]) -> Config:
-    """Return a connection with these settings. Their password becomes the root's, unless a rotation has replaced it."""
+    """Return a connection with `details`, whose password becomes the root password unless it was already rotated."""
     check_details(details)
     username = details.get("username") or ""
     password = details.get("password") or ""
@@ -46,7 +46,7 @@ def apply_details(config: Config, details: Mapping[str, Any]) -> Config:
 
 
 def check_details(details: Mapping[str, Any]) -> None:
-    """Raise BadRequest unless the protocol and the store can hold the settings."""
+    """Raise BadRequest if the settings are too large or too deeply nested, or have an integer of over 63 bits."""
     level: list[Any] = [details]
     for _ in range(DEPTH_MAX):
         if any(isinstance(value, int) and value.bit_length() > 63 for value in level):

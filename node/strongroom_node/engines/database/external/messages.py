@@ -11,7 +11,7 @@ SERVICE: Final = "/dbplugin.v5.Database/"
 
 @dataclass
 class Initialization:
-    """The request of `Initialize`, and without `verify_connection` its response."""
+    """The request and the response of `Initialize`. The response has no `verify_connection`."""
 
     config: Annotated[Struct | None, 1] = None
     verify_connection: Annotated[bool, 2] = False

@@ -21,7 +21,7 @@ PASSWORD: Final = "{{password}}"
 
 HOSTS_MAX: Final = 8
 CHARACTERS_MAX: Final = 4096
-"""MySQL URL parsing takes quadratic time, so the length is limited."""
+"""Maximum length of `connection_url`. Parsing a MySQL DSN takes quadratic time."""
 
 _FILE_OPTIONS: Final = {
     "sslrootcert": "provide the file's contents as tls_ca",

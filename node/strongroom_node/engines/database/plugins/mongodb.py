@@ -1,4 +1,4 @@
-"""The MongoDB plugin. Its driver is the extra `mongodb`, which the first login imports."""
+"""The MongoDB plugin. Its driver is installed with the extra `mongodb`, and imported at the first login."""
 
 from collections.abc import Sequence
 from importlib.util import find_spec

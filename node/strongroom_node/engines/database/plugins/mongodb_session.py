@@ -30,9 +30,9 @@ from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreach
 from strongroom_storage.memory_file import expose_as_file
 
 CONNECT_TIMEOUT_SECONDS: Final = 4
-"""Shorter than the engine's login timeout, so that an error has the driver's reason."""
+"""The driver's connect timeout. It is shorter than the engine's login timeout, so that errors come from the driver."""
 SOCKET_TIMEOUT_SECONDS: Final = 60
-"""Longer than any deadline of the engine. It bounds the closing of a session."""
+"""The driver's socket timeout. It exceeds every deadline of the engine, so it only limits closing a session."""
 MARK_FIELD: Final = "strongroom_lease"
 """The key in a user's `customData` that holds its ownership mark, which names the mount and the lease."""
 
@@ -40,7 +40,7 @@ _USER_NOT_FOUND: Final = 11
 _UNAUTHORIZED: Final = 13
 _AUTHENTICATION_FAILED: Final = 18
 _REJECTION_CODES: Final = frozenset({2, 9, _USER_NOT_FOUND, _UNAUTHORIZED, 14, 31, 59, 73, 8000, 11000, 50692, 51003})
-"""Errors for invalid, forbidden or duplicate input. After any other, such as an interruption, a write may apply."""
+"""Codes for invalid, forbidden or duplicate input. After any other error, the write may still take effect."""
 _WRITE_CONCERN_OPTIONS: Final = frozenset({"w", "wtimeoutms", "journal"})
 _EXTERNAL_DATABASE: Final = "$external"
 
@@ -207,7 +207,7 @@ def _translate_failure(error: OperationFailure, command: str, database: str, cha
 
 
 async def open_session(address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MongoDBSession:
-    """Connect and log in. Static users are in the URL's database, so that is tried after `authSource`."""
+    """Connect and log in. After `authSource`, try the URL's database, which holds the users of static roles."""
     options: dict[str, Any] = {name: value for name, value in address.settings if name not in _WRITE_CONCERN_OPTIONS}
     auth_source = options.pop("authsource", "")
     mechanism = options.pop("authmechanism", "")
@@ -228,7 +228,7 @@ async def open_session(address: DatabaseAddress, username: str, password: str, t
 
 
 async def _log_in(address: DatabaseAddress, options: dict[str, Any], auth_source: str, tls: TLSFiles) -> MongoDBSession:
-    with ExitStack() as files:  # the driver reads them again after it has resolved SRV records
+    with ExitStack() as files:  # the driver reads the TLS files again after it has resolved SRV records
         try:
             client: AsyncMongoClient[Any] = AsyncMongoClient(
                 _format_seeds(address),

@@ -19,9 +19,9 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
 DEFAULT_DATABASE: Final = "admin"
 DEFAULT_PORT: Final = 27017
 SRV_PORT: Final = 0
-"""The port of a `mongodb+srv` host, whose DNS records name the servers."""
+"""The placeholder port that identifies a `mongodb+srv` host, whose SRV records name the servers and their ports."""
 HOSTS_MAX: Final = 50
-"""The largest replica set."""
+"""Maximum number of hosts in a URL, which is MongoDB's limit for the members of a replica set."""
 X509: Final = "MONGODB-X509"
 
 _URL_FORMAT_ERROR: Final = (
@@ -51,7 +51,7 @@ _TUNING_OPTIONS: Final = frozenset(
         *("localthresholdms", "maxstalenessseconds", "readconcernlevel", "readpreference", "readpreferencetags"),
     }
 )
-"""Options for an application's traffic. They have no effect on one session that manages users on the primary."""
+"""Options that are accepted and ignored. They tune an application's traffic, not a session that manages users."""
 
 
 class _WriteConcern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

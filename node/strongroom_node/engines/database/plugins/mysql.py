@@ -43,9 +43,9 @@ _IDLE_TIMEOUT_SECONDS: Final = 600
 """Idle timeout, so that the server closes the session if this node dies."""
 
 _STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRANT ", "REVOKE ", "FLUSH ")
-"""Any other command, such as USE or SET, may change the session, and only a new login undoes all of that."""
+"""Commands that leave the session unchanged. Any other, such as USE or SET, may leave state until the next login."""
 _SQL_MODE: Final = "sql_mode = REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')"
-"""Values are written with backslash escapes."""
+"""The session setting that enables backslash escapes, which the quoting of values relies on."""
 _END_SESSIONS_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
 
 _log = structlog.get_logger("database")
@@ -188,7 +188,7 @@ class MySQLSession:
             await self._query(f"DROP USER IF EXISTS {', '.join(await self._find_accounts(usernames))}")
 
     async def _lock_out(self, usernames: Sequence[str]) -> None:
-        """Remove as much access as the connection's user may, from users that could not be dropped."""
+        """Lock out users that could not be dropped, skipping any step that the server rejects."""
         with _translate_errors():
             accounts = await self._find_accounts(usernames)
         for account in accounts:

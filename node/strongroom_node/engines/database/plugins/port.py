@@ -62,8 +62,9 @@ class ConnectionURL:
     unsupported: str = ""
     """Why a requirement of the URL cannot be met. Earlier releases stored such URLs, and those stay usable."""
     is_percent_encoded: bool = False
+    """Whether this is a PostgreSQL URI, whose password is percent-encoded, and not a `key=value` list."""
     is_never_escaped: bool = False
-    """Whether Vault always puts `password` into this URL as it is, so that its percent escapes are decoded."""
+    """Whether Vault never percent-encodes `password` for this kind of URL, so that its driver decodes any escapes."""
 
 
 @renamed_fields(may_outlast="may_outlast_timeout")
@@ -183,7 +184,7 @@ class DatabasePlugin(Protocol):
     username_template: str
     """The default username template."""
     username_max: int
-    """Maximum length of a username, in characters."""
+    """Maximum length of a username, in bytes of UTF-8."""
     statement_seconds: int
     """Maximum duration of one statement."""
     creation_statement: str

@@ -45,13 +45,13 @@ _POOLER_WRONG_PASSWORD: Final = re.compile(r"auth(?:entication)? failed", re.IGN
 _POOLER_REJECTED: Final = re.compile(r"no such (?:user|database)|login rejected|not allowed", re.IGNORECASE)
 _TOO_MANY_CONNECTIONS: Final = "53300"
 _ROLE_LIMIT_FUNCTION: Final = "InitializeSessionUserId"
-"""Reports a role's own connection limit, after authentication. Unlike the message, it is never translated."""
+"""The server function that reports a role's connection limit, after authentication. Its name is never localized."""
 _INTERNAL_ERROR: Final = "XX000"
 _BUSY_CODES: Final = frozenset({"57014", "55P03", "40P01", "40001", "XX000"})
 """A statement timed out or conflicted with another one."""
 
 _TRANSACTION_END_COMMANDS: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT ")
-"""An operator's statements may end the transaction, so that those before or after are committed."""
+"""Commands that end the transaction. If an operator's statements contain one, a change may be partly committed."""
 
 LOCK_TIMEOUT_MILLISECONDS: Final = 250
 """Lock timeout for revocations. A user can hold locks indefinitely, and other requests wait for the session."""
@@ -59,14 +59,16 @@ LOCK_TIMEOUT_MILLISECONDS: Final = 250
 _SET_LOCAL_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{CHANGE_TIMEOUT_SECONDS}s';
 SET LOCAL idle_in_transaction_session_timeout = '{CHANGE_TIMEOUT_SECONDS}s'; \
 SET LOCAL standard_conforming_strings = on"""
-"""Without standard strings, a name that ends with a backslash would escape its quotes."""
+"""The settings of each transaction. Without standard strings, a name's trailing backslash would escape its quote."""
 _BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SET_LOCAL_SETTINGS}"
 _RESET: Final = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL; UNLISTEN *;
 DISCARD TEMP"""
-"""Runs after an operator's statements, in their transaction: afterward a pooler may reassign the session."""
+"""Resets the session after an operator's statements and before COMMIT, after which a pooler may reassign it."""
 _SET_LOCK_TIMEOUT: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
 _SET_SEARCH_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
-"""Precedes the plugin's queries, so that no user's function or operator shadows a built-in and runs as the plugin."""
+"""The search path of the plugin's queries. It prevents a user's function or operator from shadowing a built-in
+and running with the privileges of the connection's user.
+"""
 _READ_ONLY_CODES: Final = frozenset({"0A000", "25006"})
 _SERVER_SETTINGS_QUERY: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
 pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text)"""

@@ -14,14 +14,14 @@ class CatalogUser:
     name: str
     can_log_in: bool
     attribute_resets: str
-    """The options of ALTER ROLE that remove its special attributes. Naming any other may need a superuser."""
+    """The options of ALTER ROLE that remove its special attributes. Other options may need a superuser."""
     has_memberships: bool
     has_dependents: bool
     """Whether anything prevents DROP ROLE."""
     owns_objects: bool
     """Whether DROP OWNED would destroy something in this database, or the user owns a database or tablespace."""
     may_have_privileges: bool
-    """Whether an ACL or policy names the user, or anything in another database, which this session cannot inspect."""
+    """Whether an ACL or policy names the user, or an object in another database depends on the user."""
     is_inherited: bool
     """Whether the connection's user has this user's privileges."""
     can_be_signalled: bool
@@ -51,12 +51,15 @@ WHERE r.rolname = ANY($1::name[]) ORDER BY 2"""
 MEMBERSHIP_REVOCATIONS: Final = """SELECT format('REVOKE %I FROM %I%s CASCADE', pg_get_userbyid(roleid),
   pg_get_userbyid(member), CASE WHEN $2 THEN format(' GRANTED BY %I', pg_get_userbyid(grantor)) END)
 FROM pg_auth_members WHERE member = ANY($1::oid[])"""
-"""Parameter $2 is true if the server distinguishes memberships by their grantor."""
+"""Selects the statements that revoke the users' memberships. $2 is true if the server tracks them per grantor."""
 
 CONNECTED_USERS: Final = "SELECT DISTINCT usesysid FROM pg_stat_activity WHERE usesysid = ANY($1::oid[])"
 
 USERS_IN_TRANSACTION: Final = f"{CONNECTED_USERS} AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'virtualxid')"  # noqa: S608
-"""Every transaction holds such a lock. Unlike the state of another user's session, locks are visible to all roles."""
+"""Selects the users that have an open transaction, which always holds a `virtualxid` lock.
+
+Unlike the state of another user's session, locks are visible to all roles.
+"""
 
 NEW_OWNER_QUERY: Final = """SELECT rolsuper OR rolcreaterole OR pg_has_role(oid, session_user, 'MEMBER')
   OR EXISTS (SELECT FROM pg_roles s WHERE (s.rolsuper OR s.rolcreaterole) AND pg_has_role(r.oid, s.oid, 'MEMBER')),

@@ -4,7 +4,7 @@ The steps commit separately, so that a later failure restores no access:
 
 1. Disable the login, and revoke attributes, memberships and privileges.
 2. Terminate the sessions that could retain access.
-3. Drop the user. One that owns objects stays as their unprivileged owner, under a new name.
+3. Drop the user. A user that owns objects is renamed instead, and remains their owner without privileges.
 
 Objects keep their owner because functions, views, rules and index expressions run with the owner's privileges. Even a
 shared role without privileges would give one revoked user's functions the tables of all the others.
@@ -29,7 +29,7 @@ LOCK_TIMEOUTS_MAX: Final = 2
 """After this many lock timeouts, a step skips its remaining statements: other requests wait for the session."""
 NAME_BYTES_MAX: Final = 63
 GRANT_OPTIONS_VERSION: Final = 16
-"""From this version on, each membership has its own grantor and INHERIT option."""
+"""The first PostgreSQL version in which each membership has its own grantor and INHERIT option."""
 
 _log = structlog.get_logger("database")
 
@@ -65,7 +65,9 @@ class UserRevocation:
 
     async def _revoke(self, *, terminate_all_sessions: bool) -> RequestError | None:
         users, lockout_error = await self.lock_out(terminate_all_sessions=terminate_all_sessions)
-        scripts = [await self._plan_for_owner(user) if user.owns_objects else self._plan_drop(user) for user in users]
+        scripts = [
+            await self._plan_owner_removal(user) if user.owns_objects else self._plan_drop(user) for user in users
+        ]
         error = await self._apply_scripts(scripts)
         if error is None or lockout_error is None:
             return error
@@ -121,7 +123,7 @@ class UserRevocation:
         return await self._apply_scripts(statements)
 
     async def _apply_scripts(self, scripts: Sequence[str]) -> RequestError | None:
-        """Commit scripts together or, if that fails, each that succeeds alone. Return the first error."""
+        """Run scripts in one transaction or, if that fails, each in its own transaction. Return the first error."""
         error = await self._try_statements(scripts) if scripts else None
         if error is None or len(scripts) == 1:
             return error
@@ -185,7 +187,7 @@ class UserRevocation:
             return drop_role
         return f"{drop_owned if user.is_inherited else _run_as(user, drop_owned)}; {drop_role}"
 
-    async def _plan_for_owner(self, user: CatalogUser) -> str:
+    async def _plan_owner_removal(self, user: CatalogUser) -> str:
         """Return the script that reassigns a user's objects, or else renames the user."""
         if new_owner := self._removals[user.name].reassign_to:
             rows = await self._session.query(catalog.NEW_OWNER_QUERY, new_owner)

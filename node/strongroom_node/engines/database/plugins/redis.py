@@ -74,7 +74,7 @@ class RedisSession:
         """Apply rules to an existing user, and replace its passwords if the change has one."""
         if not await self.has_user(change.username):  # SETUSER would create it
             raise StatementRejected(f'user "{change.username}" does not exist')
-        password_rules = ("resetpass", _hash_password(change.password)) if change.password else ()
+        password_rules = ("resetpass", _build_password_rule(change.password)) if change.password else ()
         await self._execute("ACL", "SETUSER", change.username, *change.statements, *password_rules, change=change)
         reason = await self._save_users()
         return f"{NOT_PERSISTENT}: {reason}" if reason else ""
@@ -86,7 +86,7 @@ class RedisSession:
 
     async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002
         """Create the user in one atomic command. The password comes last, so that no rule can remove it."""
-        rules = (*change.statements, "on", _hash_password(change.password))
+        rules = (*change.statements, "on", _build_password_rule(change.password))
         await self._execute("ACL", "SETUSER", change.username, *rules, change=change)
         await self._save_users()
 
@@ -98,7 +98,7 @@ class RedisSession:
         """Delete users, which also closes their connections.
 
         A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
-        Raises SystemRejected if the ACL file may still have the users, from which a restart would restore them.
+        Raises SystemRejected if the users may still be in the ACL file, from which a restart would restore them.
         """
         if usernames := [removal.change.username for removal in removals if not removal.mark]:
             await self._execute("ACL", "DELUSER", *usernames)
@@ -140,7 +140,7 @@ class RedisSession:
         self._connection.close()
 
 
-def _hash_password(password: str) -> str:
+def _build_password_rule(password: str) -> str:
     """Return the rule that adds a password by its digest, so that the password itself is never sent."""
     return "#" + hashlib.sha256(password.encode()).hexdigest()
 
@@ -166,10 +166,10 @@ class Redis:
         return True
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002
-        """Return the rules. Callers influence usernames, so a name in a key pattern matches only itself."""
+        """Return the rules. Glob characters in the username are escaped, because callers influence that name."""
         names = {key: _GLOB_CHARACTERS.sub(r"\\\g<0>", values[key]) for key in ("name", "username")}
         rules = (statement.fill({**values, **names}) for statement in statements)
-        return tuple(_hash_password(rule[1:]) if rule.startswith(">") else rule for rule in rules)
+        return tuple(_build_password_rule(rule[1:]) if rule.startswith(">") else rule for rule in rules)
 
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> RedisSession:
         """Connect and log in."""

@@ -6,9 +6,9 @@ from typing import Final
 from strongroom_node.sdk.errors import SystemUnreachable
 
 REPLY_BYTES_MAX: Final = 16 << 20
-"""The largest reply. `ACL USERS` with 100,000 generated names has about 7 MiB."""
+"""Maximum size of a reply. `ACL USERS` with 100,000 generated names has about 7 MiB."""
 NESTING_MAX: Final = 8
-"""Levels of arrays in a reply. `ACL GETUSER` has three."""
+"""Maximum nesting depth of arrays in a reply. `ACL GETUSER` has three levels."""
 
 _NOT_REDIS: Final = "the server's reply is not valid RESP (the Redis protocol); check host, port and tls"
 

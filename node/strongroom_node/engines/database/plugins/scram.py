@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.kdf.pbkdf2 import PBKDF2HMAC
 from strongroom_storage.crypto.entropy import random_bytes
 
 ITERATIONS: Final = 4096
-"""PostgreSQL's default and the minimum of RFC 7677. Random passwords need no more."""
+"""The PBKDF2 iteration count: PostgreSQL's default and the minimum of RFC 7677. Random passwords need no more."""
 SALT_BYTES: Final = 16
 
 

@@ -33,8 +33,8 @@ def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
     return context
 
 
-def is_node_certificate_offered(mode: str, files: TLSFiles) -> bool:
-    """Return whether asyncpg would build the context itself, and load a client certificate of the node's user."""
+def uses_default_client_certificate(mode: str, files: TLSFiles) -> bool:
+    """Return whether asyncpg would load libpq's default client certificate, which belongs to the node's OS user."""
     if mode not in {"allow", "prefer"} or files.ca_certificates or files.certificate:
         return False
     # Unlike `Path`, these functions do not raise if the user has no home directory.

@@ -21,7 +21,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 async def generate_for_caller(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for the caller's own entity."""
     method = _require_totp_method(engine, request)
-    return await _generate_secret(engine, method, _require_caller(engine, request))
+    return await _generate_secret(engine, method, _require_caller_entity(engine, request))
 
 
 async def generate_for_entity(engine: IdentityEngine, request: Request) -> Response:
@@ -34,7 +34,7 @@ async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: En
     """Generate a secret unless one exists. Replacing it would let a stolen token take over the second factor."""
     settings, mfa = method.settings, engine.store.mfa
     if mfa.has_secret(method.id, entity.id) or not isinstance(settings, TOTPSettings):
-        return _warn_secret_exists(method)
+        return _build_secret_exists_response(method)
     secret = TOTP(
         secret=random_bytes(settings.key_size),
         period=settings.period,
@@ -49,11 +49,11 @@ async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: En
         except QRCapacityExceeded as error:
             raise BadRequest(f"{error}: change qr_size of the MFA method, or set it to 0 for no QR code") from None
     if not await mfa.add_secret(method.id, entity.id, secret):
-        return _warn_secret_exists(method)
+        return _build_secret_exists_response(method)
     return Response(data={"barcode": encode_base64(barcode), "url": url})
 
 
-def _warn_secret_exists(method: MFAMethod) -> Response:
+def _build_secret_exists_response(method: MFAMethod) -> Response:
     return Response(warnings=[f'Entity already has a secret for MFA method "{method.name}"'])
 
 
@@ -66,7 +66,7 @@ async def destroy(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def verify_for_caller(engine: IdentityEngine, request: Request) -> Response | None:
     """Check a passcode of the caller's own entity."""
-    await _verify_passcode(engine, request, _require_caller(engine, request))
+    await _verify_passcode(engine, request, _require_caller_entity(engine, request))
     return None
 
 
@@ -77,7 +77,7 @@ async def verify_for_entity(engine: IdentityEngine, request: Request) -> Respons
 
 
 async def _verify_passcode(engine: IdentityEngine, request: Request, entity: Entity) -> None:
-    """Check a passcode as a login does. Without the login's failure count, a token could guess passcodes here."""
+    """Check a passcode, and count a failure as a login does. Otherwise a caller could brute-force passcodes here."""
     method = _require_totp_method(engine, request)
     settings = cast("TOTPSettings", method.settings)
     try:
@@ -88,7 +88,7 @@ async def _verify_passcode(engine: IdentityEngine, request: Request, entity: Ent
 
 async def read_status(engine: IdentityEngine, request: Request) -> Response:
     """List the TOTP methods, and whether the caller's own entity has a secret for each."""
-    entity, mfa = _require_caller(engine, request), engine.store.mfa
+    entity, mfa = _require_caller_entity(engine, request), engine.store.mfa
     methods = [
         {"id": method.id, "name": method.name, "enrolled": mfa.has_secret(method.id, entity.id)}
         for method in mfa.list_methods()
@@ -102,7 +102,7 @@ async def list_enrolled(engine: IdentityEngine, request: Request) -> Response | 
     return listing(engine.store.mfa.list_enrolled(_require_totp_method(engine, request).id, *request.page))
 
 
-def _require_caller(engine: IdentityEngine, request: Request) -> Entity:
+def _require_caller_entity(engine: IdentityEngine, request: Request) -> Entity:
     if request.auth is None or not request.auth.entity_id:
         raise BadRequest("missing entityID")
     return _require_entity(engine, request.auth.entity_id)

@@ -16,10 +16,10 @@ from strongroom_node.sdk.request import Request
 PERIOD_SECONDS_MAX: Final = 3600
 ATTEMPTS_MAX: Final = 100
 _ATTEMPTS_DEFAULT: Final = 5
-"""Vault's default, which also applies if the request sets 0."""
+"""Vault's default for `max_validation_attempts`, which also applies if the request sets 0."""
 
 _HOST_CHARACTERS_MAX: Final = 260
-"""Enough for a DNS name and a port."""
+"""Maximum length of an MFA service's host: enough for a DNS name and a port."""
 _HOST: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::\d{1,5})?")
 
 

@@ -36,7 +36,7 @@ async def run_periodic_work(engine: IdentityEngine) -> float:
 
 
 async def run_periodic_cleanup(engine: IdentityEngine) -> float:
-    """Delete expired grants. Return when the next one expires or a key is due."""
+    """Delete expired grants. Return the time of the next grant expiry or key rotation, whichever is earlier."""
     await grants.delete_expired_grants(engine)
     view = engine.store.oidc
     rotations = [int(first.partition("/")[0], 16) for first in view.walk(ROTATION_INDEX, limit=1)]

@@ -26,8 +26,8 @@ TEXT_CHARACTERS_MAX: Final = 4096
 """Limit for `nonce` and `scope`, which are stored until the code is exchanged."""
 
 PKCE_METHODS: Final = ("plain", "S256")
-_CHALLENGE: Final = re.compile(r"[A-Za-z0-9._~-]{43,128}")
-"""RFC 7636, section 4.2."""
+_CODE_CHALLENGE_PATTERN: Final = re.compile(r"[A-Za-z0-9._~-]{43,128}")
+"""The syntax of a PKCE code challenge (RFC 7636, section 4.2)."""
 
 
 async def authorize(engine: IdentityEngine, request: Request) -> Response | None:
@@ -63,7 +63,7 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
         raise build_invalid_request_error('scope parameter must contain the "openid" value')
     if request.get("response_type", "") != CODE:
         raise OAuthError("unsupported_response_type", "unsupported response_type value")
-    if max(len(request.get(text, "")) for text in ("nonce", "scope")) > TEXT_CHARACTERS_MAX:
+    if max(len(request.get(field, "")) for field in ("nonce", "scope")) > TEXT_CHARACTERS_MAX:
         raise build_invalid_request_error(f"nonce and scope must have at most {TEXT_CHARACTERS_MAX} characters")
     challenge, method = _parse_pkce_challenge(request, client)
     return Grant(
@@ -101,7 +101,7 @@ def _parse_pkce_challenge(request: Request, client: OIDCClient) -> tuple[str, st
         return "", ""
     if method not in PKCE_METHODS:
         raise build_invalid_request_error("invalid code_challenge_method")
-    if _CHALLENGE.fullmatch(challenge) is None:
+    if _CODE_CHALLENGE_PATTERN.fullmatch(challenge) is None:
         raise build_invalid_request_error("invalid code_challenge")
     return challenge, method
 

@@ -23,8 +23,8 @@ _SECRET_CHARACTERS: Final = 64
 
 def find_client_by_id(engine: IdentityEngine, client_id: str) -> tuple[str, OIDCClient] | None:
     """Return the name and settings of the client with this ID, or None."""
-    is_id = len(client_id) <= _ID_CHARACTERS and client_id.isalnum() and client_id.isascii()
-    name = engine.store.oidc.get(CLIENT_IDS + client_id) if is_id else None
+    is_valid_id = len(client_id) <= _ID_CHARACTERS and client_id.isalnum() and client_id.isascii()
+    name = engine.store.oidc.get(CLIENT_IDS + client_id) if is_valid_id else None
     client_record = None if name is None else CLIENTS.get(engine.store.oidc, name.decode())
     return None if name is None or client_record is None else (name.decode(), client_record)
 

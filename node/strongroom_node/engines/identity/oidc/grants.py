@@ -18,14 +18,14 @@ from strongroom_storage.transaction import Transaction
 
 GRANTS: Final = "grant/"
 CODE_TTL_SECONDS: Final = 300
-"""RFC 6749 recommends at most ten minutes (section 4.1.2). A client needs only seconds."""
+"""TTL of an authorization code. RFC 6749 recommends at most ten minutes (section 4.1.2); a client needs seconds."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[int, Grant]).decode
 _SECRET_CHARACTERS: Final = 43  # 256 bits
 _TOKEN_PATTERN: Final = re.compile(r"([0-9a-f]{8})[A-Za-z0-9]{43}")
-_SWEEP_MINUTES: Final = 1500
-"""Number of minutes that one sweep deletes: over a day's worth, in case there was no active node for that long."""
+_CLEANUP_MINUTES_MAX: Final = 1500
+"""Maximum one-minute prefixes that one cleanup deletes: over a day's worth, in case no node was active that long."""
 
 
 def issue_grant(tx: Transaction, token_type: str, grant: Grant, expiry: int) -> str:
@@ -68,9 +68,9 @@ def find_grant(engine: IdentityEngine, token_type: str, token: str) -> Grant | N
 
 async def delete_expired_grants(engine: IdentityEngine) -> None:
     """Delete expired grants."""
-    now = f"{get_unix_time(engine) // 60:08x}"
-    for minute in engine.store.oidc.list_page(GRANTS, limit=_SWEEP_MINUTES):
-        if minute.rstrip("/") >= now:
+    current_minute = f"{get_unix_time(engine) // 60:08x}"
+    for minute in engine.store.oidc.list_page(GRANTS, limit=_CLEANUP_MINUTES_MAX):
+        if minute.rstrip("/") >= current_minute:
             return
         with engine.store.oidc.transaction() as tx:
             tx.delete_tree(GRANTS + minute)

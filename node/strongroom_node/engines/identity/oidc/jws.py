@@ -27,10 +27,10 @@ _GENERATORS: Final[dict[str, Callable[[], PrivateKey]]] = {
     "EdDSA": ed25519.Ed25519PrivateKey.generate,
 }
 ALGORITHMS: Final = tuple(_GENERATORS)
-_CLASSES: Final[dict[str, type[Key]]] = {"RS": RSAKey, "ES": ECKey, "Ed": OKPKey}
+_KEY_CLASSES: Final[dict[str, type[Key]]] = {"RS": RSAKey, "ES": ECKey, "Ed": OKPKey}
 
 TOKEN_BYTES_MAX: Final = 64 << 10
-"""Large enough for a token with two thousand groups. Many servers reject longer headers."""
+"""Maximum size of a token's claims: enough for two thousand groups. Many servers reject longer HTTP headers."""
 
 
 class TokenInvalid(ValueError):
@@ -57,13 +57,13 @@ def generate_key_pair(algorithm: str) -> SigningKey:
     """Generate a key pair. RSA takes 50 ms or more."""
     private: Any = _GENERATORS[algorithm]()  # its type matches the key class chosen below
     parameters: KeyParameters = {"kid": random_uuid(), "alg": algorithm, "use": "sig"}
-    public = _CLASSES[algorithm[:2]].import_key(private.public_key(), parameters).as_dict(private=False)
+    public = _KEY_CLASSES[algorithm[:2]].import_key(private.public_key(), parameters).as_dict(private=False)
     return SigningKey(private=_encode_private_key(private), public={name: str(value) for name, value in public.items()})
 
 
 def import_key(jwk: dict[str, str]) -> SigningKey:
     """Import a key pair or a public key from a JWK that has `kid` and `alg`. Raises ValueError or JoseError."""
-    key = _CLASSES[jwk["alg"][:2]].import_key(dict(jwk))
+    key = _KEY_CLASSES[jwk["alg"][:2]].import_key(dict(jwk))
     public = {name: str(value) for name, value in key.as_dict(private=False).items()}
     return SigningKey(private=_encode_private_key(key.private_key) if key.private_key else b"", public=public)
 
@@ -82,7 +82,7 @@ def load_private_key(key: SigningKey) -> Key:
     for 70 ms or more.
     """
     private: Any = serialization.load_der_private_key(key.private, None, unsafe_skip_rsa_key_validation=True)
-    return _CLASSES[key.public["alg"][:2]].import_key(private, {"alg": key.public["alg"]})
+    return _KEY_CLASSES[key.public["alg"][:2]].import_key(private, {"alg": key.public["alg"]})
 
 
 def sign(key: Key, public: dict[str, str], claims: dict[str, Any]) -> str:
@@ -105,7 +105,7 @@ def verify(public: dict[str, str], token: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless this key signed it with the key's own algorithm."""
     algorithm = public["alg"]
     try:
-        key = _CLASSES[algorithm[:2]].import_key(dict(public))
+        key = _KEY_CLASSES[algorithm[:2]].import_key(dict(public))
         return dict(jwt.decode(token, key, registry=_Registry(algorithms=[algorithm])).claims)
     except (JoseError, ValueError, TypeError, RecursionError):
         raise TokenInvalid("the signature is invalid") from None

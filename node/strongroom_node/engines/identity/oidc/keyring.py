@@ -14,7 +14,8 @@ from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, ROTATION_
 from strongroom_node.sdk.errors import BadRequest, RequestError
 
 DEFAULT_ALGORITHM: Final = "RS256"
-PAGE_SIZE: Final = 64
+ROTATIONS_PER_RUN_MAX: Final = 64
+"""Maximum number of keys that one call of `rotate_due_keys` rotates."""
 
 _log = structlog.get_logger("identity")
 
@@ -101,7 +102,7 @@ def build_default_key(signing_key: SigningKey, next_key: SigningKey, now: int) -
 
 
 def build_rotated_key(key: NamedKey, new_key_pair: SigningKey, now: int, verification_ttl: int) -> NamedKey:
-    """Return the key after a rotation: the next pair signs, and the old public key lasts for `verification_ttl`."""
+    """Return the key after a rotation: the next pair signs, and the old public key expires after `verification_ttl`."""
     retired_key = SigningKey(public=key.signing_key.public, expires_at=now + verification_ttl)
     unexpired_keys = tuple(old_key for old_key in key.retired if old_key.expires_at > now)
     return msgspec.structs.replace(
@@ -133,7 +134,7 @@ async def rotate_key(
 async def rotate_due_keys(engine: IdentityEngine) -> None:
     """Rotate each key that is due, once."""
     now = get_unix_time(engine)
-    for entry in engine.store.oidc.walk(ROTATION_INDEX, limit=PAGE_SIZE):
+    for entry in engine.store.oidc.walk(ROTATION_INDEX, limit=ROTATIONS_PER_RUN_MAX):
         due_hex, _, name = entry.partition("/")
         if int(due_hex, 16) > now:
             return

@@ -9,7 +9,7 @@ from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, get_unix_time
 from strongroom_node.engines.identity.oidc.records import ANY, DAY_SECONDS, NamedKey, SigningKey
-from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, RECORD_OPTIONS, sync_key_change
+from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, RECORD_OPTIONS, check_and_index_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -24,7 +24,7 @@ VERIFICATION_PERIODS_MAX: Final = 10
 
 _DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
 _KEYS_WITH_DEFAULT: Final = Records(
-    KEYS.prefix, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=sync_key_change, **RECORD_OPTIONS
+    KEYS.prefix, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=check_and_index_key, **RECORD_OPTIONS
 )
 """The keys as the API presents them: the default key appears even before it is generated."""
 
@@ -55,8 +55,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     await keyring.ensure_default_key(engine, name)
     before = KEYS.get(engine.store.oidc, name)
     requested = _resolve_settings(request, before)
-    is_new = before is None or before.algorithm != requested["algorithm"]
-    new_pairs = await keyring.generate_key_pairs(engine, requested["algorithm"], 2) if is_new else []
+    needs_pairs = before is None or before.algorithm != requested["algorithm"]
+    new_pairs = await keyring.generate_key_pairs(engine, requested["algorithm"], 2) if needs_pairs else []
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)

@@ -50,12 +50,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     after = await PROVIDERS.change(engine, request, _update_provider)
     warnings = [
         *([EXPLICIT_ISSUER_WARNING] if request.get("issuer") else []),
-        *_warn_of_duplicate_claims(engine, after),
+        *_iter_duplicate_claim_warnings(engine, after),
     ]
     return Response(warnings=warnings) if warnings else None
 
 
-def _warn_of_duplicate_claims(engine: IdentityEngine, provider: OIDCProvider) -> Iterator[str]:
+def _iter_duplicate_claim_warnings(engine: IdentityEngine, provider: OIDCProvider) -> Iterator[str]:
     """Yield a warning for each claim that several scopes produce. A login cannot request such scopes together."""
     scopes_by_claim: dict[str, str] = {}
     for name in provider.scopes_supported:
@@ -159,10 +159,10 @@ _LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
     title="OIDC provider",
     columns=("issuer",),
 )
-_CLIENT: Final = {"allowed_client_id": Text("List only the providers that this client may use.", query=True)}
+_FILTER_FIELDS: Final = {"allowed_client_id": Text("List only the providers that this client may use.", query=True)}
 
 PATHS = (
-    replace(_LIST_PATH, fields={**_LIST_PATH.fields, **_CLIENT}),
+    replace(_LIST_PATH, fields={**_LIST_PATH.fields, **_FILTER_FIELDS}),
     _ITEM_PATH,
     Path(
         "oidc/provider/{name}/.well-known/openid-configuration",

@@ -1,4 +1,4 @@
-"""The stored records of OpenID Connect. Times are Unix seconds, durations seconds."""
+"""The stored records of OpenID Connect. Times are in Unix seconds, and durations are in seconds."""
 
 from typing import Final
 

@@ -14,7 +14,7 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
 _SCOPE_NAME: Final = re.compile(r"[\x21\x23-\x5b\x5d-\x7e]+")
-"""RFC 6749, section 3.3: a request separates scopes by spaces."""
+"""The syntax of a scope name (RFC 6749, section 3.3). It has no spaces, because they separate scopes in a request."""
 
 
 def _update_scope(before: Scope | None, request: Request) -> Scope:

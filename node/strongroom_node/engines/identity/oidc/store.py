@@ -31,7 +31,7 @@ CLIENT_IDS: Final = "client-id/"
 """Index from client ID to client name."""
 
 
-def sync_key_change(tx: Transaction, name: str, before: NamedKey | None, after: NamedKey | None) -> None:
+def check_and_index_key(tx: Transaction, name: str, before: NamedKey | None, after: NamedKey | None) -> None:
     """Update a key's entry in the rotation index. Raise BadRequest if the change would break a role or client."""
     if after is None:
         if name == DEFAULT:
@@ -128,7 +128,7 @@ RECORD_OPTIONS: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.o
 """Shared `Records` options: any name is valid, and records are in the identity store rather than in the mount."""
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()}, **RECORD_OPTIONS)
-KEYS: Final = Records("key/", NamedKey, on_change=sync_key_change, **RECORD_OPTIONS)
+KEYS: Final = Records("key/", NamedKey, on_change=check_and_index_key, **RECORD_OPTIONS)
 ROLES: Final = Records("role/", Role, on_change=_check_role, **RECORD_OPTIONS)
 SCOPES: Final = Records("scope/", Scope, on_change=_reject_deleting_used_scope, **RECORD_OPTIONS)
 ASSIGNMENTS: Final = Records(

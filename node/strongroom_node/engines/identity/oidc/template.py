@@ -1,4 +1,4 @@
-"""Claims from templates: JSON with `{{identity.entity.…}}` and `{{time.now}}` where values belong."""
+"""Render claims from templates: JSON with placeholders such as `{{identity.entity.…}}` and `{{time.now}}` as values."""
 
 import json
 import re
@@ -50,7 +50,7 @@ def validate_template(template: str) -> tuple[str, ...]:
 
 
 def render_claims(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
-    """Render a template's claims for one caller. Raise BadRequest if the template is invalid, for any caller.
+    """Render a template's claims for one caller. Raise BadRequest if it is invalid, whoever the caller is.
 
     Values are inserted as JSON, so that a name cannot close a string and inject another claim.
     """

@@ -35,7 +35,7 @@ from strongroom_storage.transaction import Transaction
 
 ID_CHARACTERS: Final = 20
 EAB_SECRET_CHARACTERS: Final = 43
-"""256 bits."""
+"""Length of an EAB's MAC key in base62: 256 bits."""
 CONTACTS_MAX: Final = 10
 CONTACT_CHARACTERS_MAX: Final = 254
 

@@ -13,7 +13,7 @@ from strongroom_node.sdk.response import Response
 
 
 def list_challenge_types(authorization: Authorization) -> tuple[str, ...]:
-    """Return the challenge types on offer: only dns-01 for a wildcard, and only http-01 for an IP address."""
+    """Return the available challenge types: only dns-01 for a wildcard, and only http-01 for an IP address."""
     if authorization.is_wildcard:
         return ("dns-01",)
     return ("http-01",) if authorization.identifier.type == "ip" else ("http-01", "dns-01", "tls-alpn-01")

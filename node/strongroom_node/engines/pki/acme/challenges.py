@@ -29,12 +29,12 @@ RETRY_DELAY_SECONDS: Final = 5.0
 ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 REDIRECTS_MAX: Final = 5
 ADDRESSES_MAX: Final = 32
-"""Addresses of one name that are compared with the configured ranges; the name's owner chooses how many it has."""
+"""Maximum addresses per name that are checked against the configured ranges. The name's owner controls their number."""
 BODY_BYTES_MAX: Final = 512
 _HEADER_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
-"""Concurrent validations of a namespace, in total and per client address. A host that a client names may hang."""
+"""Maximum concurrent validations of a namespace, in total and per client address. A validated host may hang."""
 
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443
@@ -55,7 +55,7 @@ class ChallengeProof(NamedTuple):
 async def validate_challenge(
     challenge_type: str, identifier: Identifier, proof: ChallengeProof, config: Config, client_address: str
 ) -> None:
-    """Validate a challenge, retrying once. Raise ACMEProblem, which names the failure but not the content."""
+    """Validate a challenge, retrying once. Raise ACMEProblem, which never includes the host's response body."""
     namespace_id = CURRENT_NAMESPACE_ID.get()
     in_flight = _in_flight.setdefault(namespace_id, Counter())
     if in_flight.total() >= VALIDATIONS_MAX or in_flight[client_address] >= VALIDATIONS_PER_ADDRESS_MAX:
@@ -117,8 +117,9 @@ async def resolve_allowed_addresses(name: str, config: Config) -> list[str]:
 async def _resolve_with_system(name: str) -> list[str]:
     """Resolve a name with the system resolver.
 
-    The search list applies only if the absolute name does not exist. Kubernetes would otherwise try it first and
-    resolve `shop.dev` in the namespace `dev`, whose owner could then get a certificate for another party's domain.
+    The search list applies only if the absolute name does not exist. In Kubernetes, the search list would
+    otherwise come first and resolve `shop.dev` in the namespace `dev`, whose owner could then get a certificate for
+    another party's domain.
     """
     loop = asyncio.get_running_loop()
     for query_name in (f"{name}.", name) if "." in name.rstrip(".") else (name,):

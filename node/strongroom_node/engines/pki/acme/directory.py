@@ -35,7 +35,7 @@ _OPEN_REGISTRATION_WARNING: Final = (
     "Any client that can reach this mount can register an account and obtain certificates for names "
     "that it controls. Set eab_policy=always-required to require an external account binding."
 )
-_RESOLVER: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
+_RESOLVER_ADDRESS: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
 
 
 async def read_directory(engine: PKIEngine, request: Request) -> Response | None:
@@ -124,7 +124,7 @@ def validate_config(engine: PKIEngine, config: Config) -> Config:
         raise BadRequest("default_directory_policy must be sign-verbatim, forbid or role:<name>")
     if policy.startswith("role:") and ROLES.get(engine.view, role) is None:
         raise BadRequest(f"default directory policy role {role} is not a valid ACME role: role does not exist")
-    if config.dns_resolver and not _is_resolver(config.dns_resolver):
+    if config.dns_resolver and not _is_resolver_address(config.dns_resolver):
         raise BadRequest("dns_resolver must be an IP address with a port, such as 10.0.0.53:53")
     if config.enabled and not engine.get_cluster_config().path:
         raise BadRequest("ACME feature requires local cluster 'path' field configuration to be set")
@@ -136,10 +136,10 @@ def validate_config(engine: PKIEngine, config: Config) -> Config:
     return msgspec.structs.replace(config, validation_cidrs=parse_blocks(config.validation_cidrs))
 
 
-def _is_resolver(text: str) -> bool:
+def _is_resolver_address(text: str) -> bool:
     host, _, port = text.rpartition(":")
     return (
-        _RESOLVER.fullmatch(text) is not None
+        _RESOLVER_ADDRESS.fullmatch(text) is not None
         and bool(canonicalize_ip_address(host.strip("[]")))
         and int(port) < 1 << 16
     )
@@ -152,7 +152,7 @@ _JWS_FIELDS: Final[dict[str, Field]] = {
     "payload": Text("Payload of the JWS, in base64url; empty for POST-as-GET."),
     "signature": Text("The signature, in base64url."),
 }
-_CONFIG: Final[dict[str, Field]] = {
+_CONFIG_FIELDS: Final[dict[str, Field]] = {
     "enabled": Bool("Whether ACME is enabled."),
     "default_directory_policy": Text("Policy of acme/directory: sign-verbatim for any name, role:<name>, or forbid."),
     "allowed_roles": StringList("Roles that may be used with ACME; * for all."),
@@ -238,7 +238,7 @@ def _build_paths() -> Iterator[Path]:
 
 
 PATHS = (
-    Path("config/acme", fields=_CONFIG, read=read_config, update=write_config, help="Configure ACME."),
+    Path("config/acme", fields=_CONFIG_FIELDS, read=read_config, update=write_config, help="Configure ACME."),
     Path(
         "eab",
         fields=PAGE_FIELDS,

@@ -15,9 +15,9 @@ ALGORITHMS: Final = ("ES256", "ES384", "ES512", "EdDSA", "RS256", "PS256")
 KEY_BYTES_MAX: Final = 4096
 """Maximum size of an account's JWK. An RSA-8192 key is 1.4 KiB."""
 _RSA_MODULUS_CHARACTERS: Final = range(342, 1367)
-"""2048 to 8192 bits in base64url. Smaller keys are weak, and larger ones are expensive to verify."""
+"""Valid lengths of a modulus in base64url: 2048 to 8192 bits. Smaller keys are weak, larger ones slow to verify."""
 RSA_EXPONENT_BITS_MAX: Final = 32
-"""Verification time grows with the exponent. Real keys use 65537."""
+"""Maximum size of an RSA public exponent, because verification time grows with it. Real keys use 65537."""
 
 _REGISTRY: Final = JWSRegistry(algorithms=[*ALGORITHMS, "HS256"])
 
@@ -85,11 +85,11 @@ def verify_signature(jws: UnverifiedJWS, key: Key) -> None:
     algorithm = jws.header.get("alg")
     if algorithm not in ALGORITHMS:
         raise ACMEProblem("badSignatureAlgorithm", f"alg must be one of {', '.join(ALGORITHMS)}")
-    if not _is_signed(jws, str(algorithm), key):
+    if not _has_valid_signature(jws, str(algorithm), key):
         raise ACMEProblem("malformed", "the signature does not match the key")
 
 
-def _is_signed(jws: UnverifiedJWS, algorithm: str, key: Key) -> bool:
+def _has_valid_signature(jws: UnverifiedJWS, algorithm: str, key: Key) -> bool:
     try:
         return _REGISTRY.get_alg(algorithm).verify(jws.signing_input, jws.signature, key)
     except (JoseError, ValueError, TypeError, AttributeError):  # the key type does not match the algorithm
@@ -105,7 +105,7 @@ def verify_eab(document: object, secret: bytes, key: Key, url: str) -> None:
         binding.header.get("alg") == "HS256"
         and binding.header.get("url") == url
         and "nonce" not in binding.header
-        and _is_signed(binding, "HS256", OctKey.import_key(secret))
+        and _has_valid_signature(binding, "HS256", OctKey.import_key(secret))
     )
     if not is_valid or not hmac.compare_digest(parse_jwk(binding.decode_payload()).thumbprint(), key.thumbprint()):
         raise ACMEProblem(

@@ -20,7 +20,7 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 ORDERS_LISTED_MAX: Final = 1000
-"""Orders in one response. A busy account has tens of thousands, because they are stored for a week."""
+"""Maximum orders in one response. A busy account has tens of thousands, because they are stored for a week."""
 _STATUSES: Final = ("valid", "revoked")
 
 

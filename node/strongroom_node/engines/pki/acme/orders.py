@@ -148,7 +148,7 @@ async def _evaluate_order(
         source="CSR",
     )
     limits = call.engine.get_validity_limits(call.engine.get_issuer(call.engine.find_issuer(issuer)))
-    role = _bound_validity(role, validity, limits.ttl_default, call)
+    role = _restrict_role_validity(role, validity, limits.ttl_default, call)
     if limits.leaf_not_after_behavior == "err":
         # ACME clients cannot request a shorter TTL.
         limits = msgspec.structs.replace(limits, leaf_not_after_behavior="truncate")
@@ -158,8 +158,8 @@ async def _evaluate_order(
     return decision
 
 
-def _bound_validity(role: Role, validity: ValidityRequest, default_ttl: int, call: ACMERequest) -> Role:
-    """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdates by a day."""
+def _restrict_role_validity(role: Role, validity: ValidityRequest, default_ttl: int, call: ACMERequest) -> Role:
+    """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdate up to a day."""
     changes: dict[str, Any] = {}
     now = call.engine.now()
     if role.not_after:

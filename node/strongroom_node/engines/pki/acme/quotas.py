@@ -37,7 +37,7 @@ class ACMEQuota(NamedTuple):
         schedule_deletion(tx, path, bucket_expiry)
 
     def release(self, tx: Transaction, count: int, expires: int) -> None:
-        """Stop counting records before they expire. Those stored by an earlier release were never counted."""
+        """Stop counting records before they expire. Records from an earlier version were never counted."""
         path, _ = self._find_bucket(expires)
         if used := _read_counter(tx, PREFIX + path):
             tx.put(PREFIX + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
@@ -64,7 +64,7 @@ QUOTAS: Final = {
         ACMEQuota(_LATER_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of established accounts without an EAB"),
     )
 }
-"""An account or an authorization takes about 1 KiB with its index entries, so all quotas together allow 50 MiB."""
+"""The quotas by name. Together they allow 50 MiB: an account or authorization takes about 1 KiB with its indexes."""
 
 
 def select_order_quota(account: ACMEAccount) -> str:

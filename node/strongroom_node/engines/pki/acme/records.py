@@ -25,7 +25,7 @@ ACCOUNTS_PER_TRANSACTION_MAX: Final = 200
 """Accounts scanned per transaction."""
 
 MAX_TTL_DEFAULT_SECONDS: Final = 90 * 24 * 3600
-"""As in Vault."""
+"""Default for the maximum TTL of ACME certificates, as in Vault."""
 
 EAB_POLICIES: Final = ("not-required", "new-account-required", "always-required")
 
@@ -135,7 +135,7 @@ def load_acme_config(engine: PKIEngine) -> Config:
 
 
 def track_open_order(tx: Transaction, order: str, expires: int) -> None:
-    """Count an order, given as `<account>/<order>`, among the open ones of its account until it expires."""
+    """Add an order, given as `<account>/<order>`, to its account's index of open orders until it expires."""
     tx.put(OPEN_ORDERS + order, b"")
     schedule_deletion(tx, f"open/{order}", expires)
 
@@ -166,8 +166,8 @@ def delete_expired_accounts(
 ) -> tuple[list[str], int]:
     """Delete one page of accounts whose last certificate expired more than `safety_buffer` seconds ago.
 
-    Returns the account IDs scanned and the number deleted. An unknown expiry is set to `max_ttl` seconds from now, the
-    maximum certificate TTL.
+    Returns the account IDs scanned and the number deleted. If an account's `last_not_after` is 0, it is set to
+    `now` plus `max_ttl`, the maximum certificate TTL.
     """
     account_ids, removed = tx.walk(ACCOUNTS.prefix.rstrip("/"), after, ACCOUNTS_PER_TRANSACTION_MAX), 0
     for account_id in account_ids:

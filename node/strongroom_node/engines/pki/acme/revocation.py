@@ -41,8 +41,8 @@ async def revoke(call: ACMERequest) -> Response:
         certificate = ParsedCertificate(decode_base64url(str(call.data.get("certificate", ""))))
     except (*PARSE_ERRORS, Base64Invalid):
         raise ACMEProblem("malformed", "certificate cannot be parsed") from None
-    match = find_stored_certificate(call.engine, certificate.serial_number)
-    if match is None or match[0].der != certificate.der:
+    stored = find_stored_certificate(call.engine, certificate.serial_number)
+    if stored is None or stored[0].der != certificate.der:
         raise ACMEProblem("malformed", "the certificate was not issued by this server")
     if not _is_owner(call, certificate):
         raise ACMEProblem(
@@ -53,7 +53,7 @@ async def revoke(call: ACMERequest) -> Response:
         raise ACMEProblem("alreadyRevoked", "the certificate is already revoked")
     if call.account is None:
         await commit_nonce(call)
-    await revoke_certificate(call.engine, *match, reason)
+    await revoke_certificate(call.engine, *stored, reason)
     return build_json_response(call, {})
 
 
@@ -68,20 +68,20 @@ def _is_owner(call: ACMERequest, certificate: ParsedCertificate) -> bool:
 
 async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
     """Suggest a renewal window: in the last third of the validity period, or immediately if revoked."""
-    build_directory_url(engine, get_directory_path(request))
+    build_directory_url(engine, get_directory_path(request))  # raises NotFound if ACME is disabled
     encoded_key_id, _, serial = request.fields["certificate"].partition(".")
     try:
-        match = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
+        stored = find_stored_certificate(engine, int.from_bytes(decode_base64url(serial)))
         authority_key_id = decode_base64url(encoded_key_id)
     except (Base64Invalid, OverflowError):
-        match, authority_key_id = None, b""
-    if match is None or decode_authority_key_id(match[0].extensions) != authority_key_id:
+        stored, authority_key_id = None, b""
+    if stored is None or decode_authority_key_id(stored[0].extensions) != authority_key_id:
         return build_problem_response(engine, ACMEProblem("notFound", "certificate not found"))
     not_before, not_after = (
-        int(time.timestamp()) for time in (match[0].not_valid_before_utc, match[0].not_valid_after_utc)
+        int(time.timestamp()) for time in (stored[0].not_valid_before_utc, stored[0].not_valid_after_utc)
     )
     start, end = not_after - (not_after - not_before) // 3, not_after - (not_after - not_before) // 12
-    if engine.view.index_of(REVOKED + format_serial_key(match[0].serial_number)):
+    if engine.view.index_of(REVOKED + format_serial_key(stored[0].serial_number)):
         start, end = not_before, not_before + 1
     window = {"suggestedWindow": {"start": format_timestamp(start), "end": format_timestamp(end)}}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

@@ -101,7 +101,7 @@ def require_jws(handler: ACMEHandler, *, with_jwk: bool = False) -> Handler:
     """Wrap a handler with JWS authentication. Set `with_jwk` if requests carry a `jwk` instead of a `kid`."""
 
     async def handle(engine: PKIEngine, request: Request) -> Response:
-        build_directory_url(engine, "")
+        build_directory_url(engine, "")  # raises NotFound if ACME is disabled
         try:
             return await handler(await _authenticate(engine, request, with_jwk=with_jwk))
         except ACMEProblem as problem:
@@ -139,8 +139,8 @@ def new_nonce(engine: PKIEngine) -> str:
 async def _authenticate(engine: PKIEngine, request: Request, *, with_jwk: bool) -> ACMERequest:
     """Verify a signed request. Raises ACMEProblem.
 
-    The nonce is recorded here only if the request has an account. Otherwise the handler records it once it
-    has authorized the request, so that an unauthenticated client cannot write to the replicated log.
+    The nonce is marked as used here only if the request has an account. Otherwise the handler marks the nonce after
+    authorizing the request, so that an unauthenticated client cannot write to the replicated log.
     """
     directory = get_directory_path(request)
     base_url, jws = build_directory_url(engine, directory), parse_jws(request.fields)

@@ -19,12 +19,12 @@ _METADATA_ADDRESSES: Final = frozenset(
 
 
 def may_connect(
-    address: str, allowed: Sequence[str], permitted: Sequence[str] = (), excluded: Sequence[str] = ()
+    address: str, exempt: Sequence[str], permitted: Sequence[str] = (), excluded: Sequence[str] = ()
 ) -> bool:
     """Return whether challenge validation may connect to an address.
 
     Private networks are allowed, because the clients of an internal CA are there. Loopback, link-local and multicast
-    addresses, cloud metadata services and their IPv6 translations are denied unless they are in `allowed`. `permitted`
+    addresses, cloud metadata services and their IPv6 translations are denied unless they are in `exempt`. `permitted`
     and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` opens no metadata service.
     """
     try:
@@ -36,7 +36,7 @@ def may_connect(
         return False
     if not is_address_allowed(str(ip), parse_blocks(permitted)):
         return False
-    if allowed and is_address_allowed(str(ip), allowed):
+    if exempt and is_address_allowed(str(ip), exempt):
         return True
     return not any(_is_restricted(candidate) for candidate in _expand_embedded_ipv4(ip))
 

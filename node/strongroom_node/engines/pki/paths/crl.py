@@ -37,7 +37,7 @@ TEXT_BYTES_MAX: Final = 16 << 20
 
 
 def _resolve_ca(engine: PKIEngine, request: Request) -> str:
-    """Return the ID of the CA of the URL's issuer or of the default issuer, or "" if there is no default."""
+    """Return the CA ID of the issuer in the URL, or else of the default issuer. Return "" if there is no default."""
     reference = request.fields.get("issuer_ref", "default")
     if reference == "default" and not engine.get_issuer_directory().default:
         return ""
@@ -132,7 +132,10 @@ async def read_issuer_delta_json(engine: PKIEngine, request: Request) -> Respons
 
 
 def _describe_issuer_crl(request: Request, der: bytes) -> Response:
-    """Raise NotFound if there is no CRL. `vault pki health-check` skips such an issuer, but fails on empty PEM."""
+    """Build the JSON response with an issuer's CRL. Raise NotFound if there is no CRL.
+
+    `vault pki health-check` skips an issuer after a 404, but fails on empty PEM.
+    """
     if not der:
         raise NotFound(
             f"unable to find CRL for issuer: {request.fields['issuer_ref'][:64]}; "
@@ -280,7 +283,7 @@ _IGNORED_SETTINGS: Final = {
     "max_crl_entries": "CRLs are stored in chunks, so their size is unlimited and never blocks a revocation",
     **dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), _SHARED_CRL_REASON),
 }
-_CONFIG: Final[dict[str, Field]] = {
+_CONFIG_FIELDS: Final[dict[str, Field]] = {
     "expiry": Text("Validity period of a CRL."),
     "disable": Bool("Whether CRLs are disabled, which publishes them empty."),
     "auto_rebuild": Bool("Whether to rebuild CRLs periodically instead of on each revocation."),
@@ -333,7 +336,7 @@ PATHS = (
     Path("crl/rotate-delta", read=rotate_delta, side_effects=True, help="Rebuild the delta CRLs."),
     Path(
         "config/crl",
-        fields=_CONFIG,
+        fields=_CONFIG_FIELDS,
         read=read_config,
         update=write_config,
         help="Configure CRLs and OCSP.",

@@ -146,7 +146,7 @@ async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | Non
 
 
 def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the records that a watch of a CA depends on. Any issuer can become the default or join a chain."""
+    """Return the storage keys that a watch of a CA depends on. Any issuer can become the default or join a chain."""
     return (ISSUER_DIRECTORY, *(ISSUERS + issuer_id for issuer_id in engine.get_issuer_directory().names))
 
 

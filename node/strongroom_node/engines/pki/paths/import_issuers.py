@@ -33,7 +33,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 
 BUNDLE_BYTES_MAX: Final = 1 << 20
 PEM_BLOCKS_MAX: Final = 64
-"""Certificates and keys of one bundle; validating a key takes one signature, up to 40 ms in a thread."""
+"""Maximum certificates and keys in one bundle. Validating a key takes one signature, up to 40 ms in a thread."""
 
 _IMPORT_DESCRIPTION: Final = "data for import"
 _IGNORED_LABELS: Final = ("CRL", "X509 CRL", "EC PARAMETERS", "EC PARAMS")
@@ -51,7 +51,7 @@ def parse_bundle(text: str) -> tuple[list[ParsedCertificate], list[PrivateKey]]:
     if not 0 < len(blocks) <= PEM_BLOCKS_MAX:
         raise BadRequest(f"a bundle must have 1 to {PEM_BLOCKS_MAX} certificates and keys, not {len(blocks)}")
     certificates = [
-        _read_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
+        _parse_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
     ]
     return certificates, [keypair.parse_ca_key(block) for block in blocks if not _is_certificate(block)]
 
@@ -69,7 +69,7 @@ def _is_certificate(block: Block) -> bool:
     )
 
 
-def _read_ca_certificate(number: int, block: Block) -> ParsedCertificate:
+def _parse_ca_certificate(number: int, block: Block) -> ParsedCertificate:
     try:
         certificate = parse_certificate(block.der)
         keypair.get_key_spec(certificate.public_key())
@@ -104,7 +104,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     for public in [certificate.public_key() for certificate in certificates] + [
         key.public_key() for key in private_keys
     ]:
-        engine.check_key_type_is_readable(keypair.get_key_type(public))
+        engine.check_all_nodes_support_key_type(keypair.get_key_type(public))
     added = {random_uuid(): certificate for certificate in certificates}
     signature_checks = await precompute_chain_signatures(engine, added)
     with engine.view.transaction() as tx:

@@ -44,7 +44,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_NO_SUBORDINATE_CAS: Final = (
+_ZERO_PATH_LENGTH_WARNING: Final = (
     "Max path length of the signed certificate is zero. This certificate cannot be used to issue intermediate CA "
     "certificates."
 )
@@ -53,7 +53,7 @@ _OUTLIVES_ISSUER_WARNING: Final = (
     "treated as a root, validation paths with the certificate past the issuing CA's expiration time will fail."
 )
 _TRUNCATED_WARNING: Final = "the signed intermediary CA certificate's notAfter was truncated to the issuer's notAfter"
-_CONSTRAINTS_NOT_COPIED: Final = "The CSR's name constraints were not copied, because use_csr_values is not set."
+_CSR_CONSTRAINTS_WARNING: Final = "The CSR's name constraints were not copied, because use_csr_values is not set."
 _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 """Fields that have no effect with `use_csr_values`."""
 
@@ -95,8 +95,8 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         _OUTLIVES_ISSUER_WARNING: template.not_after > issuer.not_after,
         _TRUNCATED_WARNING: template.not_after == issuer.not_after,
         NO_AIA_WARNING: signing_issuer.urls.is_empty,
-        _NO_SUBORDINATE_CAS: path_length == 0,
-        _CONSTRAINTS_NOT_COPIED: verbatim_csr is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
+        _ZERO_PATH_LENGTH_WARNING: path_length == 0,
+        _CSR_CONSTRAINTS_WARNING: verbatim_csr is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
         f"{', '.join(unused)} had no effect, because use_csr_values is set": bool(unused),
     }
     applicable_warnings = [text for text, applies in warnings.items() if applies]
@@ -110,7 +110,7 @@ async def _check_intermediate(
     is_verbatim = bool(request.get("use_csr_values", False))
     role = msgspec.structs.replace(role, use_csr_common_name=not request.get("common_name", ""))
     cert_request = parse_certificate_request(request, role, csr, is_verbatim=is_verbatim)
-    # As Vault: never the CSR's.
+    # As in Vault, user IDs come only from the request, never from the CSR.
     cert_request = msgspec.structs.replace(cert_request, user_ids=tuple(request.get("user_ids", ())))
     if is_verbatim:
         cert_request = msgspec.structs.replace(cert_request, names=(), addresses=(), uris=())

@@ -104,11 +104,11 @@ async def sign_verbatim(engine: PKIEngine, request: Request) -> Response | None:
     _warn_of_overridden_fields(request, role, response)
     response.warnings += list_unknown_usage_warnings(role)
     if not request.get("dry_run", False):
-        response.warnings += _list_omitted_extensions(csr)
+        response.warnings += _list_omitted_extension_warnings(csr)
     return response
 
 
-def _list_omitted_extensions(csr: CSR) -> list[str]:
+def _list_omitted_extension_warnings(csr: CSR) -> list[str]:
     constraints = decode_basic_constraints(csr.extensions)
     omitted = {
         "Basic Constraints": constraints is not None and constraints.is_ca,
@@ -123,7 +123,10 @@ def _list_omitted_extensions(csr: CSR) -> list[str]:
 
 
 async def _select_verbatim_role(engine: PKIEngine, request: Request) -> str:
-    """Return the name of the role, or "". Policies control it through the path, so one in the body needs that path."""
+    """Return the name of the role, or "". Raises PermissionDenied.
+
+    Policies restrict roles through the path, so a role in the body requires access to `sign-verbatim/<role>` too.
+    """
     name = str(request.get("role", ""))
     is_in_path = request.declaration is not None and request.declaration.pattern.endswith("{role}")
     if name and not is_in_path:
@@ -214,7 +217,7 @@ async def _issue_certificate(
     else:
         key = csr
     if csr is None or is_expensive(role, cert_request):
-        # It may have been revoked in the meantime.
+        # The issuer may have been revoked in the meantime.
         signing_issuer = resolve_signing_issuer(engine, signing_issuer.issuer_id)
     steps = _build_response_data(request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim)
     data, store = await engine.run_steps(signing_issuer.signer.key, steps)

@@ -109,7 +109,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _list_algorithms(issuer: LoadedIssuer) -> list[str]:
-    """Return the signature algorithms that an issuer's key can use. A curve determines its hash."""
+    """Return the signature algorithms that an issuer's key can use. An EC key has only one, set by its curve."""
     key_spec = get_key_spec(issuer.certificate.public_key())
     if key_spec.type == "rsa":
         return [name for name in ALGORITHMS if "RSA" in name]
@@ -186,11 +186,11 @@ def remove_issuer(tx: Transaction, issuer_id: str) -> bool:
     """Delete an issuer and remove it from all manual chains. Return whether it was the default."""
     tx.delete(ISSUERS + issuer_id)
     was_default = remove_from_directory(tx, ISSUER_DIRECTORY, issuer_id)
-    for other in load_directory(tx, ISSUER_DIRECTORY).names:
-        stored = load_issuer(tx, other).stored
+    for other_id in load_directory(tx, ISSUER_DIRECTORY).names:
+        stored = load_issuer(tx, other_id).stored
         if issuer_id in stored.manual_chain:
             chain = tuple(chain_id for chain_id in stored.manual_chain if chain_id != issuer_id)
-            put_issuer(tx, other, msgspec.structs.replace(stored, manual_chain=chain))
+            put_issuer(tx, other_id, msgspec.structs.replace(stored, manual_chain=chain))
     return was_default
 
 

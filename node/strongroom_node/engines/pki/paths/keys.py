@@ -34,7 +34,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_empty_response, listing
 
 EXTERNAL_KEY_TYPE: Final = "external-key"
-_UNUSED_FIELDS: Final = {"existing": ("key_type", "key_bits", "key_name"), "kms": ("key_type", "key_bits")}
+_UNUSED_FIELDS_BY_KEY_SOURCE: Final = {
+    "existing": ("key_type", "key_bits", "key_name"),
+    "kms": ("key_type", "key_bits"),
+}
 
 
 def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
@@ -81,13 +84,13 @@ async def create_ca_key(engine: PKIEngine, request: Request, source: str) -> key
     if key_spec.type == "any":
         raise BadRequest("unknown key type any")
     engine.require_active()
-    engine.check_key_type_is_readable(key_spec.type)
+    engine.check_all_nodes_support_key_type(key_spec.type)
     return await generate_private_key(engine, key_spec)
 
 
 def list_unused_key_warnings(request: Request, source: str) -> list[str]:
     """Return a warning if the request describes a new key although none is generated."""
-    unused = [name for name in _UNUSED_FIELDS.get(source, ()) if request.fields.get(name)]
+    unused = [name for name in _UNUSED_FIELDS_BY_KEY_SOURCE.get(source, ()) if request.fields.get(name)]
     kind = "an external" if source == "kms" else "an existing"
     return [f"{', '.join(unused)} had no effect, because {kind} key was used"] if unused else []
 
@@ -102,7 +105,7 @@ async def generate_private_key(engine: PKIEngine, key_spec: KeySpec) -> keypair.
 
 
 async def _store_key(engine: PKIEngine, request: Request, key: keypair.SigningKey) -> Response:
-    """Store a key, and build the first CRL of the issuers that were waiting for it."""
+    """Store a key, and build the first CRL of each issuer that was imported without this key."""
     with engine.view.transaction() as tx:
         key_id, is_new = add_key(tx, key, request.get("key_name", ""))
         name = load_directory(tx, KEY_DIRECTORY).names[key_id]
@@ -130,7 +133,7 @@ async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     if len(blocks) != 1:
         raise BadRequest(f"only a single key can be present within the pem_bundle for importing, not {len(blocks)}")
     private = await engine.system.run_blocking(keypair.parse_ca_key, blocks[0])
-    engine.check_key_type_is_readable(keypair.get_key_type(private))
+    engine.check_all_nodes_support_key_type(keypair.get_key_type(private))
     return await _store_key(engine, request, private)
 
 

@@ -32,17 +32,18 @@ REQUEST_CONTENT_TYPE: Final = "application/ocsp-request"
 REQUEST_BYTES_MAX: Final = 2 << 10
 """Maximum request size. A request for one certificate is 80 bytes, or 120 with a nonce."""
 NONCE_BYTES_MAX: Final = 128
-"""RFC 9654, section 2.1. The CA key signs the nonce, and chosen-prefix collisions need room for chosen bytes."""
+"""Maximum nonce size (RFC 9654, section 2.1). The CA key signs the nonce, and a longer one would leave room for a
+chosen-prefix collision."""
 CACHE_ENTRIES_MAX: Final = 5_000
 """Maximum number of cached responses (2 MB). The cache is cleared when it is full."""
 
 EXTERNAL_WAITERS_MAX: Final = 256
-"""Requests of a mount that queue for an external key. Further ones get `tryLater`."""
+"""Maximum number of a mount's requests that wait to sign with an external key. Further ones get `tryLater`."""
 EXTERNAL_WAIT_SECONDS: Final = 5.0
-"""How long each of them waits. OCSP clients give up after 10 to 15 s."""
+"""Maximum time that a request waits for its turn to sign. OCSP clients give up after 10 to 15 s."""
 
 _SHA1: Final = hashes.SHA1()  # noqa: S303  -- RFC 6960 prescribes it for the responder ID
-_STATUS: Final = {
+_HTTP_STATUS_BY_OCSP_STATUS: Final = {
     ocsp.OCSPResponseStatus.MALFORMED_REQUEST: 400,
     ocsp.OCSPResponseStatus.UNAUTHORIZED: 401,
     ocsp.OCSPResponseStatus.TRY_LATER: 503,
@@ -50,7 +51,7 @@ _STATUS: Final = {
 
 
 class CachedOCSPResponse(NamedTuple):
-    """A cached response with its inputs. It is reused as long as they are unchanged.
+    """A cached response that is reused while its issuer, revocation record and `ocsp_expiry` are unchanged.
 
     After `refresh_at`, it is served only while an external key cannot sign, and at most until `next_update`.
     """
@@ -65,7 +66,7 @@ class CachedOCSPResponse(NamedTuple):
 
 def _build_error_response(status: ocsp.OCSPResponseStatus) -> Response:
     response_der = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
-    return Response(raw=EncodedResponse(_STATUS[status], response_der, RESPONSE_CONTENT_TYPE))
+    return Response(raw=EncodedResponse(_HTTP_STATUS_BY_OCSP_STATUS[status], response_der, RESPONSE_CONTENT_TYPE))
 
 
 async def handle_post(engine: PKIEngine, request: Request) -> Response | None:
@@ -92,10 +93,10 @@ async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     if issuer is None or ocsp_request.serial_number < 0:  # the library cannot encode a negative serial number
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
-    return await _report_status(engine, raw, ocsp_request, nonce, issuer)
+    return await _build_status_response(engine, raw, ocsp_request, nonce, issuer)
 
 
-async def _report_status(
+async def _build_status_response(
     engine: PKIEngine, raw: bytes, ocsp_request: ocsp.OCSPRequest, nonce: x509.OCSPNonce | None, issuer: LoadedIssuer
 ) -> Response:
     config = engine.get_crl_config()
@@ -160,7 +161,7 @@ async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner,
     """Sign a response. Return None if an external key cannot sign now; anonymous clients get no reason."""
     signer, options = revocation_signer
     if not signer.is_external:
-        # Go's OCSP clients cannot verify PSS. Only an external key, which may support nothing else, uses it here.
+        # Go's OCSP clients cannot verify PSS. So only external keys, which may support nothing else, sign with PSS.
         steps = signer.sign_structure(body, RSASignatureOptions(options.hash_bits))
         return encode_successful_response(await engine.run_steps(signer.key, steps))
     if engine.ocsp_waiters >= EXTERNAL_WAITERS_MAX:

@@ -30,11 +30,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 ENTRIES_MAX: Final = 100_000
-"""Maximum entries per CRL. That many take more than a second in a thread."""
+"""Maximum entries per CRL. A CRL of that size takes more than a second to build in a thread."""
 
 _ALGORITHM_MEMBER: Final = 1
 _ISSUER_MEMBER: Final = 2
-"""Positions in a TBSCertList. The issuer's name is put there afterwards, because the library would re-encode it."""
+"""Member positions in a TBSCertList. The issuer name is set after encoding, because the library would re-encode it."""
 
 CRLEntries = dict[int, x509.RevokedCertificate]
 Extensions = list[x509.Extension[x509.ExtensionType]]
@@ -52,7 +52,10 @@ async def resign_crls(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries, Extensions, list[str]]:
-    """Merge the CRLs' entries and collect warnings. A duplicate keeps the earlier time. Raises BadRequest."""
+    """Merge the CRLs' entries and collect warnings. Raises BadRequest.
+
+    If a serial number occurs more than once, the earliest revocation time is used.
+    """
     crl_entries: CRLEntries = {}
     warnings = []
     for number, text in enumerate(texts):
@@ -103,9 +106,9 @@ def _parse_entries(certificates: object, raw_extensions: object) -> tuple[CRLEnt
         time = raw_entry.get("revocation_time", "")
         try:
             text = format_timestamp(time) if isinstance(time, int) else str(time)
-            seconds = parse_timestamp(text, "revocation_time")  # the library fails on years before 1950
+            revoked_at = parse_timestamp(text, "revocation_time")  # the library fails on years before 1950
             crl_entries[serial] = x509.RevokedCertificateBuilder(
-                serial, to_datetime(seconds).replace(tzinfo=None), _parse_extensions(raw_entry.get("extensions"))
+                serial, to_datetime(revoked_at).replace(tzinfo=None), _parse_extensions(raw_entry.get("extensions"))
             ).build()
         except IssuanceRejected as rejection:
             raise BadRequest(
@@ -163,10 +166,10 @@ async def _handle_signing_request(
     if base < -1:
         raise BadRequest("delta_crl_base_number parameter must be -1 or greater")
     try:
-        seconds = int(parse_duration(str(request.get("next_update"))))
+        validity_seconds = int(parse_duration(str(request.get("next_update"))))
     except DurationInvalid as error:
         raise BadRequest(f"invalid value for next_update: {error}") from None
-    if seconds <= 0:
+    if validity_seconds <= 0:
         raise BadRequest("next_update parameter must be greater than 0")
     revocation_signer = get_revocation_signer(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
     generated_extensions: list[x509.ExtensionType] = [revocation_signer.signer.key_id, x509.CRLNumber(number)]
@@ -174,7 +177,7 @@ async def _handle_signing_request(
         generated_extensions.append(x509.DeltaCRLIndicator(base))
     now = engine.now()
     body, incremental_signer, warnings = await engine.system.run_long(
-        _prepare_crl, revocation_signer, generated_extensions, (now, now + seconds), parse_entries, inputs
+        _prepare_crl, revocation_signer, generated_extensions, (now, now + validity_seconds), parse_entries, inputs
     )
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
     der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER), signature)
@@ -202,7 +205,7 @@ def _prepare_crl(
         x509.Name([]), this_update, next_update, [*extensions, *extra_extensions], list(entries.values())
     )
     signer, options = revocation_signer
-    # The library encodes a CRL only while it signs it, and the issuer's key may be external.
+    # The library encodes a CRL only when it signs it. The issuer's key may be external, so a throwaway key signs here.
     body = builder.sign(Ed25519PrivateKey.generate(), None).tbs_certlist_bytes
     body = replace_member(body, _ALGORITHM_MEMBER, signer.get_algorithm(options).identifier)
     body = replace_member(body, _ISSUER_MEMBER, signer.name.public_bytes())

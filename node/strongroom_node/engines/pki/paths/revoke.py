@@ -87,7 +87,7 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
 
 
 async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, issuer_id: str) -> Response | None:
-    """Revoke a certificate, or defer that if its issuer was deleted. Terraform's `destroy` needs a success."""
+    """Revoke a certificate. If its issuer was deleted, defer the revocation so that `terraform destroy` succeeds."""
     try:
         return await revoke_certificate(engine, certificate, issuer_id)
     except IssuerMissing:
@@ -165,12 +165,12 @@ def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tupl
         return "", ["The CA that signed this issuer is not in this mount: revoke the certificate at that CA too."]
     parent_id, serial = issuer.stored.chain[1], issuer.certificate.serial_number
     ca_id = load_issuer(tx, parent_id).ca_id
-    before = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
-    if before is None:
+    existing_revocation = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
+    if existing_revocation is None:
         record_revocation(
             tx, serial, RevocationRecord(ca_id=ca_id, time=now, not_after=issuer.not_after, issuer=parent_id)
         )
-    elif before.ca_id != ca_id:
+    elif existing_revocation.ca_id != ca_id:
         return "", [SERIAL_CONFLICT]
     return ca_id, []
 

@@ -27,9 +27,9 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 
-_DURATIONS: Final = ("ttl", "max_ttl", "not_before_duration")
+_DURATION_FIELDS: Final = ("ttl", "max_ttl", "not_before_duration")
 ITEMS_MAX: Final = 1000
-"""Maximum items in all lists of a role together. Every request is compared with them."""
+"""Maximum total number of items in a role's list fields. Every certificate request is checked against them."""
 
 _ENCRYPTION_USAGES: Final = frozenset({"KeyAgreement", "KeyEncipherment", "DataEncipherment"})
 _GENERATE_LEASE_WARNING: Final = (
@@ -40,7 +40,7 @@ _GENERATE_LEASE_WARNING: Final = (
 
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
-    engine.check_key_type_is_readable(request.get("key_type"))
+    engine.check_all_nodes_support_key_type(request.get("key_type"))
     role = await ROLES.change(engine, request, _apply_request)
     response = Response(data=describe_role(role))
     _add_role_warnings(engine, role, response)
@@ -59,7 +59,7 @@ def _apply_request(before: Role | None, request: Request) -> Role:
     if is_patch and before is None:
         raise BadRequest(f"unable to fetch role entry to patch: {request.fields['name']}")
     role = before if is_patch and before is not None else Role()
-    changes: dict[str, Any] = {name: int(request.fields[name]) for name in _DURATIONS if request.has(name)}
+    changes: dict[str, Any] = {name: int(request.fields[name]) for name in _DURATION_FIELDS if request.has(name)}
     if request.has("key_type"):
         changes["key_bits"] = request.get("key_bits", 0)
         changes["signature_bits"] = request.get("signature_bits", validate_hash_bits(request.fields["key_type"], 0))
@@ -101,7 +101,7 @@ def validate_role(role: Role) -> Role:
     for text in role.policy_identifiers:
         parse_policy(text)
     _check_other_sans(role)
-    _check_times(role)
+    _check_validity_settings(role)
     return msgspec.structs.replace(
         role,
         key_bits=key_spec.bits,
@@ -126,7 +126,7 @@ def _check_other_sans(role: Role) -> None:
         raise BadRequest(f"error parsing allowed_other_sans: {error}") from None
 
 
-def _check_times(role: Role) -> None:
+def _check_validity_settings(role: Role) -> None:
     if role.not_before_bound not in NOT_BEFORE_BOUNDS:
         raise BadRequest(f"not_before_bound must be one of {', '.join(NOT_BEFORE_BOUNDS)}")
     timestamps = {"not_before": role.not_before, "not_after": role.not_after}

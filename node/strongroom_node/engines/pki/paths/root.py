@@ -47,7 +47,7 @@ _CROSS_SIGN: Final = "intermediate/cross-sign"
 
 
 def _get_key_source(request: Request) -> str:
-    """Return the path's `exported` segment. Policies control it, so it never comes from the body."""
+    """Return the key source, which is the path's `exported` segment. ACLs match the path, so the body cannot set it."""
     return "existing" if request.relative == _CROSS_SIGN else str(request.fields["exported"])
 
 
@@ -59,7 +59,7 @@ async def _generate_or_load_key(engine: PKIEngine, request: Request) -> SigningK
     return await create_ca_key(engine, request, source)
 
 
-async def _check_names(engine: PKIEngine, request: Request, role: Role) -> ApprovedRequest:
+async def _approve_ca_request(engine: PKIEngine, request: Request, role: Role) -> ApprovedRequest:
     decision = await evaluate_role(
         engine, role, parse_certificate_request(request, role), "", engine.get_validity_limits(), engine.now()
     )
@@ -83,7 +83,7 @@ def _list_key_warnings(request: Request) -> list[str]:
 
 
 def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
-    """Return the mount's URLs for a new root, or none if a template has no value, as `{{issuer_id}}` does here."""
+    """Return the mount's URLs for a new root, or none if a template cannot be expanded: a new root has no ID yet."""
     try:
         return expand_urls(engine.get_mount_urls(), "", engine.get_cluster_config())
     except BadRequest:
@@ -94,7 +94,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     """Generate a self-signed root CA."""
     output_format, role = check_format(request.get("format")), build_ca_role(request)
     issuer_name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
-    approved, urls = await _check_names(engine, request, role), _resolve_root_urls(engine)
+    approved, urls = await _approve_ca_request(engine, request, role), _resolve_root_urls(engine)
     template, _ = await engine.system.run_blocking(build_ca_template, request, role, approved, urls)
     key = await _generate_or_load_key(engine, request)
     key_der = keypair.encode_public_der(key.public_key())
@@ -153,7 +153,7 @@ def _parse_signing_options(request: Request, signer: CASigner) -> RSASignatureOp
 async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     """Generate the CSR of an intermediate CA, for another CA to sign."""
     output_format, role = check_format(request.get("format")), build_ca_role(request)
-    approved = await _check_names(engine, request, role)
+    approved = await _approve_ca_request(engine, request, role)
     template = await engine.system.run_blocking(build_csr_template, request, role, approved)
     key = await _generate_or_load_key(engine, request)
     key_der = keypair.encode_public_der(key.public_key())

@@ -25,9 +25,9 @@ LIST_MAX: Final = 50_000
 DETAILS_MAX: Final = 1_000
 """Maximum certificates described per response, and maximum index entries scanned per search page."""
 SCAN_KEYS_MAX: Final = 128
-"""Index entries read at a time, which is enough for most pages."""
-SUCCESSORS_MAX: Final = 100
-"""Maximum later certificates that are examined for a name, latest first."""
+"""Number of index entries per storage read. One read is enough for most search pages."""
+REPLACEMENT_CANDIDATES_MAX: Final = 100
+"""Maximum number of a name's most recent certificates that `unreplaced` examines as possible replacements."""
 
 
 async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
@@ -175,7 +175,7 @@ def _has_newer_certificate(
     prefix = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
     if prefix not in latest_serials_by_name:
         serials = [name for name in engine.view.list_page(prefix) if not name.endswith("/")]  # skip subdomains
-        latest_serials_by_name[prefix] = serials[: -SUCCESSORS_MAX - 1 : -1]
+        latest_serials_by_name[prefix] = serials[: -REPLACEMENT_CANDIDATES_MAX - 1 : -1]
     for serial in latest_serials_by_name[prefix]:
         if serial < earliest_serial_prefix:
             break
@@ -188,23 +188,25 @@ def _has_newer_certificate(
     return False
 
 
-_PAGE: Final[dict[str, Field]] = {
+_PAGE_FIELDS: Final[dict[str, Field]] = {
     "after": Text("List only certificates with a greater serial number.", query=True),
     "limit": Int("Maximum number of serial numbers to list; 0 or less lists all.", default=-1, query=True),
 }
 
 PATHS = (
-    Path("certs", fields=_PAGE, list=list_certificates, help="List the stored certificates.", title="Certificates"),
+    Path(
+        "certs", fields=_PAGE_FIELDS, list=list_certificates, help="List the stored certificates.", title="Certificates"
+    ),
     Path(
         "certs/detailed",
-        fields=_PAGE,
+        fields=_PAGE_FIELDS,
         list=list_details,
         help="List the stored certificates with their details.",
         title="Certificate details",
     ),
     Path(
         "certs/revoked",
-        fields=_PAGE,
+        fields=_PAGE_FIELDS,
         list=list_revoked,
         help="List the revoked certificates.",
         title="Revoked certificates",

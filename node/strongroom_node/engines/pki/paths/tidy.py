@@ -34,7 +34,7 @@ from strongroom_storage.view import StorageView
 PAGE_MAX: Final = 100
 """Certificates per transaction: 10 ms of work before other requests can run."""
 REQUEST_BUDGET_SECONDS: Final = 1.0
-"""How long the request itself tidies. The periodic task continues once a minute, for `PERIODIC_BUDGET_SECONDS`."""
+"""Time budget of a `tidy` request. The periodic task then continues once a minute, for `PERIODIC_BUDGET_SECONDS`."""
 PERIODIC_BUDGET_SECONDS: Final = 20.0
 
 _DAY_SECONDS: Final = 24 * 3600
@@ -199,7 +199,7 @@ def _tidy_page(
 
 
 def _may_delete_certificate(options: TidyOptions, not_after: int, now: int, *, is_revoked: bool) -> bool:
-    """Return whether to delete a certificate. A revoked one remains until its entry may also leave the CRL."""
+    """Return whether to delete a certificate. A revoked one is deleted only together with its revocation."""
     if not is_revoked:
         return options.tidy_cert_store and not_after < now - options.safety_buffer
     return options.tidy_revoked_certs and not_after < now - (options.revoked_safety_buffer or options.safety_buffer)
@@ -218,7 +218,7 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
 
 
 async def run_periodic_tidy(engine: PKIEngine) -> float:
-    """Start auto-tidy if it is due, and continue a running operation. Return when either is due next."""
+    """Start auto-tidy if it is due, and continue a running operation. Return the time of the next run."""
     status, config = load_tidy_status(engine), load_auto_tidy_config(engine)
     is_due = engine.now() - status.finish_time >= config.interval_duration
     if config.enabled and status.state != _RUNNING and is_due:
@@ -247,7 +247,7 @@ async def handle_tidy(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def _update_options(before: TidyOptions, request: Request) -> TidyOptions:
-    changes = _read_seconds(request, TidyOptions)
+    changes = _read_duration_fields(request, TidyOptions)
     if request.get("tidy_revocation_list", False):
         changes["tidy_revoked_certs"] = True
     if request.has("pause_duration"):
@@ -259,8 +259,8 @@ def _update_options(before: TidyOptions, request: Request) -> TidyOptions:
     return options
 
 
-def _read_seconds(request: Request, record: type[msgspec.Struct]) -> dict[str, Any]:
-    """Return the request's durations that a record stores, in whole seconds."""
+def _read_duration_fields(request: Request, record: type[msgspec.Struct]) -> dict[str, Any]:
+    """Return the request's duration fields that belong to the record type, in whole seconds."""
     names = (name for name in record.__struct_fields__ if isinstance(_AUTO_TIDY_FIELDS.get(name), Duration))
     return {name: int(request.fields[name]) for name in names if request.has(name)}
 
@@ -343,7 +343,10 @@ async def write_auto_tidy(engine: PKIEngine, request: Request) -> Response | Non
 def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTidyConfig:
     before = before or AutoTidyConfig()
     config = apply_request_fields(
-        before, request, options=_update_options(before.options, request), **_read_seconds(request, AutoTidyConfig)
+        before,
+        request,
+        options=_update_options(before.options, request),
+        **_read_duration_fields(request, AutoTidyConfig),
     )
     if config.enabled and not config.options.has_target:
         raise BadRequest(
@@ -354,7 +357,7 @@ def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTi
 
 
 _ZERO_INTERVAL_SECONDS: Final = 60
-"""With an interval of 0, Vault tidies whenever its periodic function runs, which is once a minute."""
+"""The interval that replaces an `interval_duration` of 0, with which Vault tidies once a minute."""
 _NO_DELAY_REASON: Final = "tidy runs in small batches and yields to other requests, so it needs no delay"
 _NO_REPLICATION_REASON: Final = "performance replication is not supported"
 _NO_COUNTS_REASON: Final = "stored certificates are not counted; list `certs` or read `inventory`"
@@ -372,7 +375,7 @@ _ENTERPRISE_TARGETS: Final[dict[str, Field]] = {
     "tidy_cert_metadata": Ignored("No certificate metadata is stored."),
     "tidy_cmpv2_nonce_store": Ignored("CMPv2 is not supported; use ACME."),
 }
-_OPTIONS: Final[dict[str, Field]] = {
+_OPTION_FIELDS: Final[dict[str, Field]] = {
     **_ENTERPRISE_TARGETS,
     "tidy_cert_store": Bool("Delete expired certificates."),
     "tidy_revoked_certs": Bool("Delete revoked certificates that have expired."),
@@ -397,7 +400,7 @@ _OPTIONS: Final[dict[str, Field]] = {
     "revocation_queue_safety_buffer": Duration(f"Has no effect: {_NO_REPLICATION_REASON}."),
 }
 _AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
-    **_OPTIONS,
+    **_OPTION_FIELDS,
     "enabled": Bool("Whether auto-tidy is enabled."),
     "interval_duration": Duration("Interval between auto-tidy runs."),
     "min_startup_backoff_duration": Duration(f"Has no effect: {_NO_DELAY_REASON}."),
@@ -409,7 +412,7 @@ _AUTO_TIDY_FIELDS: Final[dict[str, Field]] = {
 PATHS = (
     Path(
         "tidy",
-        fields=_OPTIONS,
+        fields=_OPTION_FIELDS,
         update=handle_tidy,
         help="Delete expired certificates, issuers and ACME accounts.",
         title="Tidy the mount",

@@ -43,7 +43,10 @@ def is_url(text: str) -> bool:
 
 
 def update_urls(before: CertificateURLs, request: Request, templating_field: str) -> CertificateURLs:
-    """Apply a request's changes to the URLs. `templating_field` enables templates. Raises BadRequest."""
+    """Apply a request's changes to the URLs. Raises BadRequest.
+
+    `templating_field` is the name of the request field that enables URL templates.
+    """
     changes: dict[str, Any] = {name: tuple(request.fields[name]) for name in URL_LIST_NAMES if request.has(name)}
     if request.has(templating_field):
         changes["enable_templating"] = request.fields[templating_field]

@@ -14,7 +14,7 @@ from strongroom_node.engines.pki.x509.keypair import HASHES, KeySpec, validate_h
 from strongroom_node.sdk.external_keys import SignatureScheme
 
 MLDSA_OIDS: Final = {44: Signature.ML_DSA_44, 65: Signature.ML_DSA_65, 87: Signature.ML_DSA_87}
-"""By parameter set. The same OID identifies the key and the signature (RFC 9881)."""
+"""The ML-DSA OIDs by parameter set. The same OID identifies the key and the signature (RFC 9881)."""
 _RSA_OIDS: Final = {256: Signature.RSA_WITH_SHA256, 384: Signature.RSA_WITH_SHA384, 512: Signature.RSA_WITH_SHA512}
 _ECDSA_OIDS: Final = {
     256: Signature.ECDSA_WITH_SHA256,
@@ -47,7 +47,11 @@ ALGORITHMS: Final = {
 
 
 class SignatureAlgorithm(NamedTuple):
-    """An algorithm in the forms that the API, a certificate, an external key and the library's `sign` take."""
+    """A signature algorithm in four forms.
+
+    `name` is for the API, `identifier` is the DER AlgorithmIdentifier, `scheme` is for an external key, and `arguments`
+    are for the `sign` method of a private key.
+    """
 
     name: str
     identifier: bytes
@@ -63,9 +67,9 @@ def select_algorithm(
     With `is_prehashed`, an algorithm that has a `scheme.hash` signs that digest instead of the message.
     """
     if key_spec.type == "rsa":
-        return _describe_rsa(validate_hash_bits("rsa", options.hash_bits), options.use_pss, is_prehashed)
+        return _build_rsa_algorithm(validate_hash_bits("rsa", options.hash_bits), options.use_pss, is_prehashed)
     if key_spec.type == "ec":
-        return _describe_ecdsa(min(max(key_spec.bits, 256), 512), is_prehashed)
+        return _build_ecdsa_algorithm(min(max(key_spec.bits, 256), 512), is_prehashed)
     if key_spec.type == "mldsa":
         return SignatureAlgorithm(
             f"MLDSA{key_spec.bits}", _encode_identifier(MLDSA_OIDS[key_spec.bits]), SignatureScheme(), ()
@@ -74,7 +78,7 @@ def select_algorithm(
 
 
 @cache
-def _describe_ecdsa(bits: int, is_prehashed: bool) -> SignatureAlgorithm:
+def _build_ecdsa_algorithm(bits: int, is_prehashed: bool) -> SignatureAlgorithm:
     return SignatureAlgorithm(
         f"ECDSAWithSHA{bits}",
         _encode_identifier(_ECDSA_OIDS[bits]),
@@ -84,7 +88,7 @@ def _describe_ecdsa(bits: int, is_prehashed: bool) -> SignatureAlgorithm:
 
 
 @cache
-def _describe_rsa(bits: int, use_pss: bool, is_prehashed: bool) -> SignatureAlgorithm:
+def _build_rsa_algorithm(bits: int, use_pss: bool, is_prehashed: bool) -> SignatureAlgorithm:
     digest = HASHES[bits]
     if not use_pss:
         return SignatureAlgorithm(

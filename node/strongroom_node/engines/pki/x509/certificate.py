@@ -31,16 +31,16 @@ from strongroom_node.engines.pki.x509.verification import (
 _VERSION_TAG: Final = 0xA0
 _EXTENSIONS_TAG: Final = 0xA3
 _REQUIRED_TAGS: Final = [der.INTEGER, *[der.SEQUENCE] * 5]
-"""Serial number, signature algorithm, issuer, validity, subject and public key."""
+"""Tags of the required fields: serial number, signature algorithm, issuer, validity, subject and public key."""
 _SERIAL_BYTES_MAX: Final = 128
-"""RFC 5280 allows 20 bytes, and some CAs use a few more. The number becomes part of storage keys."""
+"""Maximum size of a serial number, which is part of storage keys. RFC 5280 allows 20 bytes; some CAs use more."""
 _PLACEHOLDER_ALGORITHM: Final = bytes.fromhex("300506032b6570")
-"""The identifier of Ed25519, which is the shortest."""
+"""The AlgorithmIdentifier of a stub certificate. It is that of Ed25519, which is the shortest."""
 _TIME: Final = re.compile(rb"(\d{8})(\d{4})(\d\d)?(Z|[+-]\d{4})")
 
 
 class ParsedCertificate:
-    """A certificate in DER. Attributes have the names of `x509.Certificate`, and raise DERInvalid when first read."""
+    """A certificate in DER. Attributes follow `x509.Certificate`; reading a malformed one raises DERInvalid."""
 
     def __init__(self, data: bytes) -> None:
         """Split a stored certificate into its fields. Use `parse_certificate` for untrusted input."""
@@ -117,7 +117,7 @@ class ParsedCertificate:
         )
 
     def is_signed_by(self, issuer: "ParsedCertificate") -> bool:
-        """Return whether `issuer` has this certificate's issuer name and the key that signed it."""
+        """Return whether `issuer`'s subject is this certificate's issuer name, and its key verifies the signature."""
         # The outer algorithm identifier is not signed, so it must equal the inner one (RFC 5280, section 4.1.1.2).
         if self.issuer != issuer.subject or self._algorithm != self._signed_data.algorithm:
             return False

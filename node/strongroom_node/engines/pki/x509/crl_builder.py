@@ -28,7 +28,7 @@ _REASON_EXTENSION_PREFIX: Final = bytes.fromhex("300c300a0603551d1504030a01")
 """The encoded reasonCode entry extension, without the reason itself, which is the last byte."""
 
 
-class CRLFrame(NamedTuple):
+class CRLSkeleton(NamedTuple):
     """The parts of an empty CRL: the fields before and after the entries, and the signature algorithm."""
 
     before_entries: bytes
@@ -42,33 +42,33 @@ def encode_entry(serial: int, revoked_at: int, reason: int = 0) -> bytes:
     return encode_element(SEQUENCE, encode_integer(serial) + encode_time(revoked_at) + reason_extension)
 
 
-def build_frame(
+def build_crl_skeleton(
     signer: CASigner,
     signature_options: RSASignatureOptions,
     number: int,
     times: tuple[int, int],
     base: int | None = None,
-) -> CRLFrame:
-    """Build the frame of a CRL. `times` is (thisUpdate, nextUpdate); `base` is a delta CRL's base CRL number."""
+) -> CRLSkeleton:
+    """Build a CRL without entries. `times` is (thisUpdate, nextUpdate); `base` is a delta CRL's base CRL number."""
     issuer, key_id = signer.encoded_issuer
     algorithm = signer.get_algorithm(signature_options).identifier
     extensions = key_id + encode_extension(x509.CRLNumber(number))
     if base is not None:
         extensions += encode_extension(x509.DeltaCRLIndicator(base), critical=True)
     before = _VERSION_2 + algorithm + issuer + encode_time(times[0]) + encode_time(times[1])
-    return CRLFrame(before, encode_explicit(0, encode_element(SEQUENCE, extensions)), algorithm)
+    return CRLSkeleton(before, encode_explicit(0, encode_element(SEQUENCE, extensions)), algorithm)
 
 
-def encode_tbs_prefix(frame: CRLFrame, entries_bytes: int) -> bytes:
+def encode_tbs_prefix(skeleton: CRLSkeleton, entries_bytes: int) -> bytes:
     """Encode the TBSCertList up to its first entry."""
-    header = frame.before_entries + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
-    return encode_header(SEQUENCE, len(header) + entries_bytes + len(frame.after_entries)) + header
+    header = skeleton.before_entries + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
+    return encode_header(SEQUENCE, len(header) + entries_bytes + len(skeleton.after_entries)) + header
 
 
-def encode_crl_envelope(frame: CRLFrame, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
+def encode_crl_envelope(skeleton: CRLSkeleton, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
     """Return the bytes that precede and follow the entries of a signed CRL."""
-    header = encode_tbs_prefix(frame, entries_bytes)
-    trailer = frame.after_entries + frame.algorithm + encode_bit_string(signature)
+    header = encode_tbs_prefix(skeleton, entries_bytes)
+    trailer = skeleton.after_entries + skeleton.algorithm + encode_bit_string(signature)
     return encode_header(SEQUENCE, len(header) + entries_bytes + len(trailer)) + header, trailer
 
 
@@ -97,11 +97,11 @@ class IncrementalSigner:
 
 
 def build_crl(
-    signer: CASigner, options: RSASignatureOptions, frame: CRLFrame, entries: Sequence[bytes]
+    signer: CASigner, options: RSASignatureOptions, skeleton: CRLSkeleton, entries: Sequence[bytes]
 ) -> Steps[bytes]:
     """Build and sign a small CRL in memory."""
     body = b"".join(entries)
     incremental_signer = IncrementalSigner(signer, options)
-    incremental_signer.update(encode_tbs_prefix(frame, len(body)) + body + frame.after_entries)
-    header, trailer = encode_crl_envelope(frame, len(body), (yield from incremental_signer.sign()))
+    incremental_signer.update(encode_tbs_prefix(skeleton, len(body)) + body + skeleton.after_entries)
+    header, trailer = encode_crl_envelope(skeleton, len(body), (yield from incremental_signer.sign()))
     return header + body + trailer

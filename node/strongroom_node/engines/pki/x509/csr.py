@@ -28,7 +28,7 @@ from strongroom_node.sdk.errors import BadRequest
 
 CSR_BYTES_MAX: Final = 64 << 10
 RSA_EXPONENT_BITS_MAX: Final = 32
-"""Go parses no larger exponent, and verifying with one of 3,000 bits takes ten milliseconds."""
+"""Maximum size of an RSA public exponent, as in Go. Verifying with one of 3,000 bits takes ten milliseconds."""
 _ATTRIBUTES_MAX: Final = 64
 
 ATTRIBUTES_TAG: Final = 0xA0

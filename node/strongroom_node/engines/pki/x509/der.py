@@ -21,7 +21,7 @@ GENERALIZED_TIME: Final = 0x18
 
 _UTC_TIME_START: Final = -631_152_000
 _UTC_TIME_END: Final = 2_524_608_000
-"""1950 and 2050. Times outside this range use GeneralizedTime (RFC 5280, section 4.1.2.5)."""
+"""The range of UTCTime, 1950 to 2050. Times outside it use GeneralizedTime (RFC 5280, section 4.1.2.5)."""
 
 _TRUE: Final = bytes.fromhex("0101ff")
 _CACHED_OIDS_MAX: Final = 256
@@ -29,9 +29,9 @@ _CACHED_TIMES_MAX: Final = 256
 _CACHED_HEADERS_MAX: Final = 1024
 
 ELEMENTS_MAX: Final = 2048
-"""Elements of one SEQUENCE or SET in untrusted input. Decoding that many takes two milliseconds."""
+"""Maximum number of elements of one SEQUENCE or SET in untrusted input. Decoding that many takes two milliseconds."""
 _MEMBERS_MAX: Final = 16
-"""Members of a structure. The largest one, TBSCertificate, has ten."""
+"""Maximum number of members of an ASN.1 structure. The largest one, TBSCertificate, has ten."""
 
 
 class DERInvalid(ValueError):
@@ -48,7 +48,7 @@ class Element(NamedTuple):
 
 @lru_cache(maxsize=_CACHED_HEADERS_MAX)
 def encode_header(tag: int, length: int) -> bytes:
-    """Encode an element's tag and length. Cached: a certificate has 15 headers, most equal to the previous one's."""
+    """Encode an element's tag and length. Cached, because most of a certificate's 15 headers recur in the next."""
     if length < 128:
         return bytes((tag, length))
     size = (length.bit_length() + 7) // 8
@@ -82,7 +82,7 @@ def encode_bit_string(content: bytes) -> bytes:
 
 @lru_cache(maxsize=_CACHED_TIMES_MAX)
 def encode_time(seconds: int) -> bytes:
-    """Encode Unix seconds as an X.509 Time. Cached: certificates issued in one second mostly share both times."""
+    """Encode Unix seconds as an X.509 Time. Cached: certificates issued in one second mostly have equal validity."""
     utc = gmtime(seconds)  # three times as fast as `datetime`
     if _UTC_TIME_START <= seconds < _UTC_TIME_END:
         return encode_element(UTC_TIME, strftime("%y%m%d%H%M%SZ", utc).encode())
@@ -121,7 +121,7 @@ def get_member(data: bytes, index: int) -> bytes:
 
 
 def replace_member(data: bytes, index: int, replacement: bytes) -> bytes:
-    """Replace one member of a SEQUENCE that the library has written, counted from 0."""
+    """Replace the member of a SEQUENCE at a zero-based index. The library must have encoded `data`."""
     members = [member.der for member in split_elements(data[find_content_offset(data) :], "a structure")]
     members[index] = replacement
     return encode_element(SEQUENCE, b"".join(members))

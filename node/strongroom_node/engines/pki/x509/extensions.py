@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtensionOID
 from strongroom_node.engines.pki.x509 import der
 
 EXTENSIONS_MAX: Final = 256
-"""Extensions of one CSR or certificate. Real ones have about ten."""
+"""Maximum number of extensions in one CSR or certificate. Real ones have about ten."""
 
 OTHER_NAME: Final = 0xA0
 EMAIL: Final = 0x81
@@ -35,7 +35,7 @@ KEY_USAGES: Final = (
 )
 """Vault's names for the bits of KeyUsage, in order."""
 
-_KEY_IDENTIFIER: Final = 0x80
+_KEY_IDENTIFIER_TAG: Final = 0x80
 PERMITTED_SUBTREES: Final = 0xA0
 EXCLUDED_SUBTREES: Final = 0xA1
 
@@ -94,7 +94,9 @@ def parse_extensions(data: bytes) -> ParsedExtensions:
     return extensions
 
 
-def _split_value(extensions: ParsedExtensions, oid: x509.ObjectIdentifier, description: str) -> list[der.Element]:
+def _split_extension_value(
+    extensions: ParsedExtensions, oid: x509.ObjectIdentifier, description: str
+) -> list[der.Element]:
     extension = extensions.get(oid)
     return (
         []
@@ -105,7 +107,7 @@ def _split_value(extensions: ParsedExtensions, oid: x509.ObjectIdentifier, descr
 
 def decode_alternative_names(extensions: ParsedExtensions) -> list[GeneralName]:
     """Return the SANs of every type. DNS names, email addresses and URIs are ASCII."""
-    names = _split_value(extensions, ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "subjectAltName")
+    names = _split_extension_value(extensions, ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "subjectAltName")
     for tag, content, _ in names:
         if tag in {EMAIL, DNS, URI} and not content.isascii():
             raise der.DERInvalid("subjectAltName has a name that is not ASCII; write domains in Punycode")
@@ -118,7 +120,7 @@ def decode_basic_constraints(extensions: ParsedExtensions) -> BasicConstraints |
     """Return the basic constraints, or None if the extension is absent."""
     if ExtensionOID.BASIC_CONSTRAINTS not in extensions:
         return None
-    members = _split_value(extensions, ExtensionOID.BASIC_CONSTRAINTS, "basicConstraints")
+    members = _split_extension_value(extensions, ExtensionOID.BASIC_CONSTRAINTS, "basicConstraints")
     is_ca = any(members.pop(0).content) if members and members[0].tag == der.BOOLEAN else False
     if not members:
         return BasicConstraints(is_ca)
@@ -145,14 +147,14 @@ def decode_subject_key_id(extensions: ParsedExtensions) -> bytes | None:
 
 def decode_authority_key_id(extensions: ParsedExtensions) -> bytes | None:
     """Return the identifier of the issuer's key, if there is one."""
-    members = _split_value(extensions, ExtensionOID.AUTHORITY_KEY_IDENTIFIER, "authorityKeyIdentifier")
-    return next((member.content for member in members if member.tag == _KEY_IDENTIFIER), None)
+    members = _split_extension_value(extensions, ExtensionOID.AUTHORITY_KEY_IDENTIFIER, "authorityKeyIdentifier")
+    return next((member.content for member in members if member.tag == _KEY_IDENTIFIER_TAG), None)
 
 
 def decode_name_constraints(extensions: ParsedExtensions, limit: int = der.ELEMENTS_MAX) -> NameConstraints:
     """Return the name constraints, which are empty if the extension is absent. `limit` applies to each list."""
     subtrees: dict[int, tuple[GeneralName, ...]] = {}
-    for member in _split_value(extensions, ExtensionOID.NAME_CONSTRAINTS, "nameConstraints"):
+    for member in _split_extension_value(extensions, ExtensionOID.NAME_CONSTRAINTS, "nameConstraints"):
         if member.tag not in {PERMITTED_SUBTREES, EXCLUDED_SUBTREES} or member.tag in subtrees:
             raise der.DERInvalid("nameConstraints is malformed")
         items = der.split_elements(member.content, "nameConstraints", limit)
@@ -164,13 +166,13 @@ def decode_name_constraints(extensions: ParsedExtensions, limit: int = der.ELEME
 
 
 def _check_extended_key_usage(extensions: ParsedExtensions) -> None:
-    for usage in _split_value(extensions, ExtensionOID.EXTENDED_KEY_USAGE, "extKeyUsage"):
+    for usage in _split_extension_value(extensions, ExtensionOID.EXTENDED_KEY_USAGE, "extKeyUsage"):
         if usage.tag != der.OBJECT_IDENTIFIER or not usage.content or usage.content[-1] & 0x80:
             raise der.DERInvalid("extKeyUsage is malformed")
 
 
 def _check_policies(extensions: ParsedExtensions) -> None:
-    for policy in _split_value(extensions, ExtensionOID.CERTIFICATE_POLICIES, "certificatePolicies"):
+    for policy in _split_extension_value(extensions, ExtensionOID.CERTIFICATE_POLICIES, "certificatePolicies"):
         der.unpack_sequence(policy, "certificatePolicies", der.OBJECT_IDENTIFIER)
 
 

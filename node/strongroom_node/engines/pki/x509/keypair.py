@@ -60,7 +60,7 @@ HASHES: Final[dict[int, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
     384: hashes.SHA384(),
     512: hashes.SHA512(),
 }
-_CLASSES: Final[dict[str, tuple[type, ...]]] = {
+_CLASSES_BY_KEY_TYPE: Final[dict[str, tuple[type, ...]]] = {
     "rsa": (rsa.RSAPrivateKey, rsa.RSAPublicKey),
     "ec": (ec.EllipticCurvePrivateKey, ec.EllipticCurvePublicKey),
     "ed25519": (ed25519.Ed25519PrivateKey, ed25519.Ed25519PublicKey),
@@ -70,8 +70,8 @@ _BITS_DEFAULT: Final = {"rsa": 2048, "ec": 256, "mldsa": 44}
 _SIZES: Final = {"rsa": RSA_BITS, "ec": tuple(CURVES), "mldsa": tuple(PRIVATE_KEY_CLASSES)}
 _UNCOMPRESSED: Final = b"\x04"
 """The first byte of an uncompressed point (SEC 1, section 2.3.3)."""
-_LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
-PRIVATE_LABELS: Final = ("PRIVATE KEY", *_LABELS.values())
+_TRADITIONAL_PEM_LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
+PRIVATE_LABELS: Final = ("PRIVATE KEY", *_TRADITIONAL_PEM_LABELS.values())
 PSS_ONLY_ERROR: Final = (
     "a CA key that is restricted to RSA-PSS (id-RSASSA-PSS) is not supported; use a plain RSA key with use_pss=true"
 )
@@ -124,8 +124,8 @@ def get_key_type(key: object) -> str:
 
 @cache
 def _classify_key_class(key_class: Any) -> str:
-    """Return the family of a key class. Cached, because checks against the library's abstract classes are slow."""
-    return next((name for name, classes in _CLASSES.items() if issubclass(key_class, classes)), "")
+    """Return the key type of a key class. Cached, because checks against the library's abstract classes are slow."""
+    return next((name for name, classes in _CLASSES_BY_KEY_TYPE.items() if issubclass(key_class, classes)), "")
 
 
 def get_key_spec(key: Any) -> KeySpec:
@@ -185,7 +185,10 @@ def load_public_der(der: bytes) -> PublicKey:
 
 
 def parse_private_key(block: Block) -> PrivateKey:
-    """Parse a request's private key and check its type and size, without validating it. Raises BadRequest."""
+    """Parse a request's private key and check its type and size. Raises BadRequest.
+
+    This does not verify that the private key matches its public key; `validate_private` does.
+    """
     try:
         key = load_private_key(block.der)
     except PARSE_ERRORS:
@@ -228,7 +231,7 @@ def pin_external_key(reference: str, public: object) -> ExternalKey:
 
 def encode_key_block(key: PrivateKey, key_format: str) -> Block:
     """Encode a private key for a response, in its type's traditional format or in PKCS#8."""
-    label = _LABELS.get(get_key_spec(key).type)
+    label = _TRADITIONAL_PEM_LABELS.get(get_key_spec(key).type)
     if key_format == "pkcs8" or label is None:
         return Block("PRIVATE KEY", encode_private_der(key))
     return Block(label, key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption()))

@@ -27,9 +27,9 @@ from strongroom_node.sdk.fields import Field, StringList
 from strongroom_node.sdk.memo import memoize
 
 SUBTREES_MAX: Final = 1000
-"""Items of all constraint fields of one request together."""
+"""Maximum total number of items in a request's `permitted_*` and `excluded_*` fields."""
 _COMPARISONS_MAX: Final = 2500
-"""Pairs of permitted subtrees that are intersected, which takes about five milliseconds."""
+"""Maximum number of pairs of permitted subtrees to intersect. That many take about five milliseconds."""
 
 _NAME_TYPES: Final = {
     "dns_domains": (DNS, "DNS domains"),
@@ -53,7 +53,7 @@ class DNSConstraints(NamedTuple):
     excluded: tuple[str, ...] = ()
 
     def find_violations(self, hosts: Iterable[str]) -> list[str]:
-        """Return the hosts that verifiers reject."""
+        """Return the hosts that violate the constraints."""
         if not (self.permitted or self.excluded):
             return []
         return [
@@ -120,7 +120,10 @@ def _parse_subtree(field: str, tag: int, text: str) -> GeneralName:
 
 
 def combine_name_constraints(first: NameConstraints, second: NameConstraints) -> NameConstraints:
-    """Return constraints that allow only the names that both allow. Raises BadRequest if that leaves none of a type."""
+    """Return constraints that allow a name only if `first` and `second` both allow it.
+
+    Raises BadRequest if their permitted subtrees of one name type do not overlap.
+    """
     permitted: list[GeneralName] = []
     for tag in dict.fromkeys(name.tag for name in (*first.permitted, *second.permitted)):
         left, right = ([name for name in constraints.permitted if name.tag == tag] for constraints in (first, second))

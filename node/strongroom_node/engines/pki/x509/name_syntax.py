@@ -11,16 +11,16 @@ import msgspec
 _LABEL: Final = r"[A-Za-z0-9]+(?:-+[A-Za-z0-9]+)*"
 _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _CACHED_HOSTS_MAX: Final = 256
-"""Size of the cache. A name is checked up to four times while a certificate is issued and indexed."""
+"""Size of the `is_host` cache. A name is checked up to four times while a certificate is issued and indexed."""
 _WILDCARD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
 _ATOM: Final = r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+"
 _MAILBOX: Final = re.compile(rf'(?:{_ATOM}(?:\.{_ATOM})*|"(?:[ !#-\[\]-~]|\\[ -~])+")@[\w-]+(?:\.[\w-]+)*', re.ASCII)
-"""RFC 5321, section 4.1.2, which RFC 5280, section 4.2.1.6, requires."""
+"""The Mailbox syntax of RFC 5321, section 4.1.2, which an email SAN must have (RFC 5280, section 4.2.1.6)."""
 _URI: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://(?P<authority>[^/?#]*))?(?P<path>[^?#]*)[^#]*(?P<fragment>.*)")
 _AUTHORITY: Final = re.compile(
     r"(?:[\w.:~!$&'()*+,;=%@-]*@)?(?:\[(?P<address>[^\]]*)\]|(?P<host>[\w.~!$&'()*+,;=-]*))(?::[0-9]*)?", re.ASCII
 )
-"""RFC 3986, section 3.2."""
+"""The authority component of a URI (RFC 3986, section 3.2)."""
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
 _BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")

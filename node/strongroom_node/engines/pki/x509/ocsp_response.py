@@ -16,7 +16,7 @@ _BASIC_RESPONSE: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.48.1.1")
 _GOOD: Final = b"\x80\x00"
 _REVOKED_TAG: Final = 0xA1
 _CERTIFICATE_ID_DEPTH: Final = 4
-"""A CertID is the first member of a Request, in the requestList, in the TBSRequest, in the OCSPRequest."""
+"""Nesting depth of the CertID in an OCSPRequest: TBSRequest, requestList, Request, CertID, each a first member."""
 
 
 def encode_response_data(
@@ -26,7 +26,7 @@ def encode_response_data(
     key_hash: bytes,
     times: tuple[int, int | None],
 ) -> bytes:
-    """Encode the signed part. `key_hash` is the SHA-1 of the responder's key; `times` is (thisUpdate, nextUpdate)."""
+    """Encode ResponseData. `key_hash` is the SHA-1 of the responder's key; `times` is (thisUpdate, nextUpdate)."""
     this_update = _encode_time(times[0])
     single_response = _encode_certificate_id(request) + _encode_status(revocation) + this_update
     if times[1] is not None:

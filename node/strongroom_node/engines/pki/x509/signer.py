@@ -108,12 +108,12 @@ class CASigner:
         return self.sign_structure(der.encode_element(der.SEQUENCE, b"".join(fields)), options)
 
     def sign_structure(self, body: bytes, options: RSASignatureOptions) -> Steps[bytes]:
-        """Return the encoded body of a CSR or an OCSP response, followed by its algorithm and signature."""
+        """Sign the body of a CSR or an OCSP response, and return the SEQUENCE of body, algorithm and signature."""
         algorithm = self.get_algorithm(options)
         return der.encode_signed(body, algorithm.identifier, (yield from self.sign(body, algorithm)))
 
     def sign(self, data: bytes, algorithm: SignatureAlgorithm) -> Steps[bytes]:
-        """Sign in a step of its own, or request the signature of an external key."""
+        """Sign `data`. A local key signs in a separate step; for an external key, yield a `SignatureRequest`."""
         key = self.key
         if isinstance(key, ExternalKey):
             signature: bytes = yield SignatureRequest(data, algorithm.scheme)

@@ -15,7 +15,7 @@ from cryptography import x509
 from strongroom_node.engines.pki.x509 import der
 
 ATTRIBUTES_MAX: Final = 1200
-"""Attributes of one name: a role may contribute 1,000, and a request about 100."""
+"""Maximum number of attributes in one name: a role may contribute 1,000, and a request about 100."""
 
 _PRINTABLE: Final = re.compile(r"[A-Za-z0-9 '()+,./:=?-]*")
 _T61_STRING: Final = 0x14

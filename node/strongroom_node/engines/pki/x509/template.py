@@ -43,7 +43,7 @@ _EXTENDED_USAGES: Final = {
     "microsoftservergatedcrypto": x509.ObjectIdentifier("1.3.6.1.4.1.311.10.3.3"),
     "netscapeservergatedcrypto": x509.ObjectIdentifier("2.16.840.1.113730.4.1"),
 }
-_USAGES_BY_ROLE_FLAG: Final = {
+_EXTENDED_USAGES_BY_ROLE_FLAG: Final = {
     "server_flag": "serverauth",
     "client_flag": "clientauth",
     "code_signing_flag": "codesigning",
@@ -58,7 +58,10 @@ _SUBJECT_OIDS: Final = {
     "organization": NameOID.ORGANIZATION_NAME,
     "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
 }
-"""In Go's order. Kafka, MongoDB and proxies compare subjects as strings, so a migration must not change it."""
+"""The OIDs of a role's subject fields, in the order in which Go encodes them.
+
+Kafka, MongoDB and proxies compare subjects as strings, so a migration from Vault must not change the order.
+"""
 
 ISSUER_EXTENSIONS: Final = frozenset(
     {
@@ -142,7 +145,7 @@ def parse_key_usage(names: Iterable[str]) -> set[str]:
 
 
 def list_unknown_usage_warnings(role: Role) -> list[str]:
-    """Return a warning for each key usage of a role that has no effect."""
+    """Return a warning for each unknown key usage or extended key usage of a role."""
     return [
         f'unknown {field} "{name[:64]}" was ignored'
         for field, supported in (("key_usage", _USAGES), ("ext_key_usage", _EXTENDED_USAGES))
@@ -166,7 +169,7 @@ def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints,
 
 
 def _build_extended_key_usage(role: Role) -> x509.ExtendedKeyUsage | None:
-    names = {name for flag, name in _USAGES_BY_ROLE_FLAG.items() if getattr(role, flag)}
+    names = {name for flag, name in _EXTENDED_USAGES_BY_ROLE_FLAG.items() if getattr(role, flag)}
     names |= {name.strip().lower() for name in role.ext_key_usage}
     usages = [oid for name, oid in _EXTENDED_USAGES.items() if name in names]
     usages += [parse_oid(text) for text in role.ext_key_usage_oids]

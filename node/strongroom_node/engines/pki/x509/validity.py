@@ -13,9 +13,9 @@ NOT_BEFORE_BOUNDS: Final = ("permit", "duration", "forbid")
 NOT_AFTER_BOUNDS: Final = ("permit", "ttl-limited", "forbid")
 LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
 
-_EARLIEST: Final = -631_152_000
+_EARLIEST_TIME: Final = -631_152_000
 """The start of 1950, the earliest time in a certificate (RFC 5280, section 4.1.2.5)."""
-_LATEST: Final = 253_402_300_799
+_LATEST_TIME: Final = 253_402_300_799
 """The last second of 9999, the latest time in a certificate."""
 _CACHED_WARNINGS_MAX: Final = 256
 
@@ -66,7 +66,7 @@ def parse_timestamp(text: str, field: str) -> int:
         parsed = datetime.fromisoformat(text)
     except ValueError:
         parsed = datetime(1, 1, 1)  # noqa: DTZ001  -- a time without a zone is rejected below
-    if parsed.tzinfo is None or not _EARLIEST <= (seconds := int(parsed.timestamp())) <= _LATEST:
+    if parsed.tzinfo is None or not _EARLIEST_TIME <= (seconds := int(parsed.timestamp())) <= _LATEST_TIME:
         excerpt = text[:64]
         raise IssuanceRejected(
             f'parsing time "{excerpt}" as "2006-01-02T15:04:05Z07:00": cannot parse "{excerpt}" as "2006"',
@@ -99,7 +99,7 @@ def compute_validity(role: Role, requested: ValidityRequest, limits: ValidityLim
 
 def _choose_not_before(role: Role, requested: ValidityRequest, now: int) -> tuple[int, tuple[str, ...]]:
     """Return the start of the validity period, and warnings. Raises IssuanceRejected."""
-    default = max(now - (role.not_before_duration or 30), _EARLIEST)
+    default = max(now - (role.not_before_duration or 30), _EARLIEST_TIME)
     if role.not_before:
         return parse_timestamp(role.not_before, "not_before"), ()
     if not requested.not_before:

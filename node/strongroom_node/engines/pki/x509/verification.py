@@ -21,7 +21,7 @@ _KEY_ALGORITHMS: Final = (
     PublicKeyAlgorithmOID.ED25519,
     *MLDSA_OIDS.values(),
 )
-"""Checked before a key is loaded, because loading a Diffie-Hellman key can take seconds."""
+"""The supported key algorithms. Checked before a key is loaded, as loading a Diffie-Hellman key can take seconds."""
 
 _SHA1: Final = hashes.SHA1()  # noqa: S303  -- only for a CSR's proof of possession; see `verify_signature`
 _SCHEMES: Final[dict[x509.ObjectIdentifier, tuple[str, hashes.HashAlgorithm]]] = {
@@ -125,7 +125,7 @@ def _decode_algorithm(identifier: der.Element) -> tuple[x509.ObjectIdentifier, l
 
 
 def _select_scheme(algorithm: der.Element) -> tuple[str, hashes.HashAlgorithm | None, tuple[Any, ...]]:
-    """Return the key type, the hash, and the last arguments of the key's `verify`."""
+    """Return the key type, the hash, and the arguments that the key's `verify` takes after signature and data."""
     oid, parameters = _decode_algorithm(algorithm)
     if oid in _SCHEMES:
         key_type, digest = _SCHEMES[oid]

@@ -26,7 +26,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 SEED_BYTES: Final = 32
 MU_BYTES: Final = 64
 _MLDSA_PREFIX_BYTES: Final = 22
-"""The bytes before the raw key in a SubjectPublicKeyInfo, in all parameter sets (RFC 9881)."""
+"""Number of bytes before the raw key in an ML-DSA SubjectPublicKeyInfo, in all parameter sets (RFC 9881)."""
 
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | MLDSAPrivateKey
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey | MLDSAPublicKey
@@ -72,7 +72,7 @@ def format_public_key(stored: VersionRecord) -> str:
 
 
 def get_raw_secret(stored: VersionRecord) -> bytes:
-    """Return a key that is not RSA or ECDSA as exports and backups contain it. For ML-DSA, that is the seed."""
+    """Return the raw secret for exports and backups; for ML-DSA, the seed. Do not use this for RSA or ECDSA."""
     is_pkcs8 = KEY_TYPES[stored.type].family is KeyFamily.MLDSA
     return stored.secret[-SEED_BYTES:] if is_pkcs8 else stored.secret
 
@@ -103,10 +103,10 @@ class SigningVersion(KeyVersion, ABC):
         if self._private is None:
             if not self.has_private:
                 raise BadRequest(error_message)
-            self._private = self._load()
+            self._private = self._decode_private_key()
         return self._private
 
-    def _load(self) -> PrivateKey:
+    def _decode_private_key(self) -> PrivateKey:
         return load_private_key(self.stored.secret)
 
     def for_context(self, key: TransitKey, context: bytes) -> "SigningVersion":  # noqa: ARG002  -- used by subclasses
@@ -219,7 +219,7 @@ class _PKCS1v15Version(RSAVersion):
         super().__init__(oaep.stored)
         self._oaep = oaep
 
-    def _load(self) -> PrivateKey:
+    def _decode_private_key(self) -> PrivateKey:
         return self._oaep.require_private_key()
 
     def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:
@@ -306,10 +306,10 @@ class ECDSAVersion(SigningVersion):
         return 0 if curve is None else (curve.key_size + 7) // 8
 
     def _prepare_digest(self, data: bytes, options: SignatureOptions) -> tuple[bytes, ec.ECDSA]:
-        """Truncate the digest to its leftmost bits, as many as the curve has (FIPS 186-5, section 6.4.1).
+        """Return the digest, truncated to the curve's size (FIPS 186-5, section 6.4.1), and the signature algorithm.
 
         A prehashed input can differ in length from the named hash, so the digest is padded to a length that the library
-        accepts. Leading zeros do not change its value. Returns the digest and the signature algorithm.
+        accepts. Leading zeros do not change its value.
         """
         if options.hash is None:
             raise BadRequest("hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15")
@@ -335,7 +335,7 @@ class Ed25519Version(SigningVersion):
 
     __slots__ = ()
 
-    def _load(self) -> PrivateKey:
+    def _decode_private_key(self) -> PrivateKey:
         return ed25519.Ed25519PrivateKey.from_private_bytes(self.stored.secret[:SEED_BYTES])
 
     def for_context(self, key: TransitKey, context: bytes) -> "Ed25519Version":

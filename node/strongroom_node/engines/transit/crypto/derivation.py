@@ -11,11 +11,11 @@ from strongroom_node.engines.transit.record import HKDF
 NONCE_KEY_BYTES: Final = 32
 """Size of the HMAC key for nonces, which convergent encryption derives in addition to the cipher key."""
 
-COUNTER_BYTES: Final = 32
+COUNTER_KDF_OUTPUT_BYTES: Final = 32
 """Output size of the counter KDF. A cipher with a shorter key uses the leading bytes."""
 
 _SHA256: Final = hashes.SHA256()
-_COUNTER_LENGTH_FIELD: Final = (8 * COUNTER_BYTES).to_bytes(4, "big")
+_COUNTER_LENGTH_FIELD: Final = (8 * COUNTER_KDF_OUTPUT_BYTES).to_bytes(4, "big")
 
 
 def derive_key_bytes(kdf: str, secret: bytes, context: bytes, size: int) -> bytes:

@@ -72,11 +72,11 @@ class ExternalVersion:
 
     @property
     def is_pinned(self) -> bool:
-        """Return whether the version identifies its key, which one from OpenBao does not."""
+        """Return whether the version has a pin. A version that OpenBao created has none."""
         return bool(self._stored.public or self._stored.key_check)
 
     async def load_verifier(self) -> SigningVersion:
-        """Return a version with only the public key. Only a version without a pin calls the HSM for it."""
+        """Return a version with only the public key. The key is fetched from the HSM only if there is no pin."""
         if self._verifier is None:
             public = self._stored.public if self.is_pinned else await self._fetch_public_der()
             if not public:
@@ -102,7 +102,10 @@ class ExternalVersion:
         return signature
 
     async def encrypt(self, plaintext: bytes, associated_data: bytes, padding: str | None) -> bytes:
-        """Encrypt in the HSM. Raises ExternalKeyReplaced, because that ciphertext would be lost with the other key."""
+        """Encrypt in the HSM. Raises ExternalKeyReplaced if the key does not match the pin.
+
+        A ciphertext from a replacement key could not be decrypted once the pinned key is restored.
+        """
         _require_default_padding(padding)
         await self._check_pin()
         return await self._keys.encrypt(self._reference, plaintext, associated_data)

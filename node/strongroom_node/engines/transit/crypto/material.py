@@ -78,8 +78,8 @@ class KeyVersion:
     ) -> bytes:
         """Encrypt a plaintext. Raise BadRequest if the key type or the input does not allow it.
 
-        `key` determines whether and how the context is used. `random` must return the requested number of bytes and
-        never reuse them.
+        `key` determines whether and how the context is used. `random` must return the requested number of random
+        bytes, and never the same bytes twice.
         """
         raise BadRequest(f"message encryption not supported for key type {key.type}")
 

@@ -56,7 +56,7 @@ async def _fetch_user_id(environment: ServiceEnvironment, settings: OktaSettings
 
 
 async def _find_user_by_email(environment: ServiceEnvironment, settings: OktaSettings, email: str) -> Any:
-    """Return the only user with a primary address. `users/{name}` would match only an ID or a login."""
+    """Return the only user with this primary email address. `users/{name}` would match only an ID or a login."""
     query = urlencode({"filter": f"profile.email eq {json.dumps(email, ensure_ascii=False)}"}, quote_via=quote)
     users = await _call_api(environment, settings, "GET", f"users?{query}")
     if isinstance(users, list) and len(users) > 1:
@@ -78,7 +78,7 @@ async def _call_api(environment: ServiceEnvironment, settings: OktaSettings, met
     try:
         response = await send()
     except WebDisconnected:
-        response = await send()  # at worst, the user gets a second push, and only that one counts
+        response = await send()  # at worst, the user gets a second push, and only the second is polled
     return None if response.status == _NOT_FOUND else require_success(response)
 
 

@@ -1,4 +1,4 @@
-"""PingID's API: a swipe on the user's phone.
+"""PingID's API: a push notification that the user confirms with a swipe.
 
 Requests and responses are JSON, signed with the key from the settings file.
 Source: <https://developer.pingidentity.com/pingid-api/>.

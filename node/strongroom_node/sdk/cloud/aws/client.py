@@ -33,7 +33,7 @@ DEFAULT_RETRIES: Final = 3
 """The number of retries if `max_retries` is negative, as in the AWS SDK."""
 RETRY_BACKOFF: Final = Backoff(0.25)
 RETRIES_MAX: Final = 5
-"""The backoff delays of five retries add up to 7.75 s, during which the client's request is blocked."""
+"""The upper limit of `max_retries`. Five backoff delays add up to 7.75 s, during which the client's request waits."""
 
 _NO_FEDERATION: Final = (
     "workload identity is a feature of Vault Enterprise; omit access_key to use the node's credentials"
@@ -157,7 +157,7 @@ class AWS:
 
 
 async def list_members(call: Callable[..., Awaitable[ET.Element]]) -> list[ET.Element]:
-    """Return the members on every page of an IAM list call. IAM may truncate a list of any length."""
+    """Return the `member` elements of all pages of an IAM list call. IAM may truncate a list of any length."""
     members: list[ET.Element] = []
     marker: dict[str, str] = {}
     for _ in range(PAGES_MAX):
@@ -242,7 +242,7 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
 
 
 def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
-    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # EC2 uses the second
+    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # EC2 has its own code
     if status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS responded to {action} with status {status}"
         return AWSUnavailable(message, is_throttled=is_throttled, status=status)

@@ -1,6 +1,6 @@
 """`config/rotate-root` of the aws engine and auth method: replace the configured access key with a new one.
 
-`sdk/rotation/root.py` has the order of the steps, and this module the calls to AWS.
+`sdk/rotation/root.py` defines the order of the steps. This module implements the calls to AWS.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ KEYS_MAX: Final = 2
 
 KEY_ATTEMPTS: Final = 8
 KEY_POLL_SECONDS: Final = 1.0
-"""A new key is tried this often, at this interval. AWS usually accepts it within seconds."""
+"""The number of attempts to use a new key, and the delay between them. AWS usually accepts a key within seconds."""
 
 
 class RootKeyEngine(Engine, ABC):

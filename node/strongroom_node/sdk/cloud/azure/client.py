@@ -18,10 +18,10 @@ from strongroom_node.sdk.web import WebResponse
 
 KEY_VAULT_API_VERSION: Final = "7.4"
 CONFLICT_CODE: Final = "Directory_ConcurrencyViolation"
-"""Graph sends this code with 409 or 503."""
+"""Graph's error code for a concurrent change of the same object. It comes with status 409 or 503."""
 
 _TENANT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}")
-"""A GUID or a domain name. It becomes part of a URL."""
+"""A valid tenant ID: a GUID or a domain name. The ID is validated because it becomes part of a URL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +59,7 @@ ENVIRONMENTS: Final = (
     ),
 )
 _ALIASES: Final = {"azurecloud": "azurepubliccloud", "azureusgovernment": "azureusgovernmentcloud"}
-"""The names in Azure's CLI, which Vault's seal accepts too."""
+"""Maps the Azure CLI's environment names, which Vault's seal accepts too, to those in `ENVIRONMENTS`."""
 
 
 def find_environment(name: str) -> AzureEnvironment:
@@ -89,7 +89,7 @@ class AzureCredentials:
     client_id: str = ""
     client_secret: str = field(default="", repr=False)
     fallback_secret: str = field(default="", repr=False)
-    """Tried if Azure rejects `client_secret`, shortly after a rotation."""
+    """The previous secret. It is tried if Azure rejects `client_secret` shortly after a rotation."""
 
     def __post_init__(self) -> None:
         """Raise BadRequest if the tenant is malformed, or if a secret lacks its tenant or client ID."""

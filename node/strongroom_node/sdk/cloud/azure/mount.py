@@ -19,9 +19,9 @@ from strongroom_node.sdk.rotation import root_schedule
 from strongroom_node.sdk.rotation.root_schedule import RootSchedule, schedule_root_rotation, update_root_schedule
 
 ROOT_PASSWORD_TTL_SECONDS: Final = 4380 * 3600
-"""Six months, the default of Vault and of Azure's portal."""
+"""The default lifetime of a client secret that `rotate-root` creates: six months, as in Vault and Azure's portal."""
 ID_CHARACTERS_MAX: Final = 256
-"""Above the length of a GUID, a domain name or a client secret."""
+"""The maximum length of a tenant ID, a client ID or a client secret. Real ones are shorter."""
 
 VARIABLES: Final = {
     "tenant_id": "AZURE_TENANT_ID",
@@ -119,8 +119,9 @@ class AzureEngine(Engine, Generic[Config]):
 
     config_records: Records[Config]
     variables: ClassVar[Mapping[str, str]]
-    """The environment variable of each setting. Only the root namespace sees them."""
+    """The environment variable of each setting. The variables apply only to mounts in the root namespace."""
     prefers_variables: ClassVar[bool]
+    """Whether an environment variable takes precedence over the stored configuration."""
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)

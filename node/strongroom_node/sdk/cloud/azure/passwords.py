@@ -33,7 +33,7 @@ def is_conflict(error: CloudError) -> bool:
 
 
 async def add_password(client: AzureClient, object_id: str, name: str, expires_at: float) -> NewPassword:
-    """Add a password to an application with one call. `expires_at` is in Unix seconds."""
+    """Add a password to an application, without retries. `expires_at` is in Unix seconds."""
     password = {"displayName": name, "endDateTime": format_micros(micros(int(expires_at)))}
     path = f"/applications/{quote_segment(object_id)}/addPassword"
     response = await client.call_graph("POST", path, operation="add a password", json={"passwordCredential": password})

@@ -69,7 +69,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
 
     cloud = "Azure"
     overlap_seconds = 600.0
-    """A new secret can take ten minutes to reach all of Azure's login servers."""
+    """How long the old secret remains valid. A new one can take ten minutes to reach all of Azure's login servers."""
 
     def __init__(self, engine: AzureEngine[Any]) -> None:
         super().__init__(engine, SecretRotation)
@@ -124,7 +124,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         return True
 
     async def has_new_key(self, change: SecretRotation) -> bool:
-        """Return whether the application lists the new password, or may not list it yet."""
+        """Return whether the application has the new password. Assume so while Azure may still be replicating it."""
         if self.system.now() < change.created_at + LOST_KEY_SECONDS:
             return True
         return bool(await azure_passwords.find_passwords(self._engine.get_client(), change.object_id, change.name))

@@ -35,20 +35,20 @@ TOKEN_URL: Final = "https://oauth2.googleapis.com/token"
 _TOKEN_URLS: Final = frozenset(
     {TOKEN_URL, "https://accounts.google.com/o/oauth2/token", "https://www.googleapis.com/oauth2/v4/token"}
 )
-"""Older key files contain legacy URLs of the token endpoint."""
+"""The accepted values of `token_uri`. Older key files contain legacy URLs of the token endpoint."""
 
 ASSERTION_TTL_SECONDS: Final = 3600
 """The longest lifetime of a JWT assertion that Google accepts."""
 KEY_FILE_CHARACTERS_MAX: Final = 64 << 10
-"""A key file has about 2,400 characters."""
+"""The maximum length of a key file. A real one has about 2,400 characters."""
 PRIVATE_KEY_CHARACTERS_MAX: Final = 4096
-"""Enough for RSA with 4096 bits."""
+"""The maximum length of a private key in PEM, which is enough for RSA with 4096 bits."""
 RSA_BITS_MIN: Final = 2048
 
 _RATE_LIMIT_REASONS: Final = frozenset({"rateLimitExceeded", "userRateLimitExceeded"})
-"""BigQuery, Compute Engine and Cloud Storage send these with 403."""
-_QUOTA_MESSAGE: Final = "Maximum number of "
-"""IAM reports its limits on accounts and keys with 429, and only the message distinguishes them from a rate limit."""
+"""The error reasons that mean a rate limit. BigQuery, Compute Engine and Cloud Storage send them with status 403."""
+_QUOTA_MESSAGE_PREFIX: Final = "Maximum number of "
+"""The start of IAM's error message for too many accounts or keys. Its status is 429, as for a rate limit."""
 
 EMAIL: Final = re.compile(r"[\w.+-]{1,100}@[\w.-]{1,150}", re.ASCII)
 """A service account's email address."""
@@ -174,7 +174,7 @@ def parse_error(response: WebResponse) -> ErrorDetails:
     if not isinstance(error, dict):
         return ErrorDetails()
     code, message, error_items = str(error.get("status", "")), str(error.get("message", "")), error.get("errors")
-    if response.status == 429 and message.startswith(_QUOTA_MESSAGE):
+    if response.status == 429 and message.startswith(_QUOTA_MESSAGE_PREFIX):
         return ErrorDetails(code, message, ErrorCause.QUOTA)
     reasons = (
         {str(item.get("reason")) for item in error_items if isinstance(item, dict)}
@@ -192,7 +192,7 @@ def build_api_url(base: str, *segments: str) -> str:
 
 
 def convert_response(document: object, kind: type[T]) -> T:
-    """Convert a response to a struct. Raises SystemUnreachable, because the call may have taken effect."""
+    """Convert a response to a struct. If it is malformed, raise SystemUnreachable: the call may have taken effect."""
     try:
         return msgspec.convert(document, kind, strict=False)  # 64-bit integers arrive as strings
     except msgspec.ValidationError as error:
@@ -200,7 +200,7 @@ def convert_response(document: object, kind: type[T]) -> T:
 
 
 class GCPClient:
-    """Calls Google's APIs with the configured credentials. Its owner must close it, if it `is_pooled`.
+    """Calls Google's APIs with the configured credentials. With `is_pooled`, the owner must close the client.
 
     `get_credentials` returns the current key, or None for the node's Application Default Credentials. Those need
     google-auth, and `require_host_identity` is called first.

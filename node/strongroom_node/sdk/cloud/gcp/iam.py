@@ -72,7 +72,10 @@ class KeyResource(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def locate_account(email: str, default_project: str = "", api_url: str = IAM) -> AccountName:
-    """Return an account's name, with the project from its email. Default accounts and unique IDs contain none."""
+    """Return an account's resource name. The project is taken from the email, or else is `default_project`.
+
+    The emails of default service accounts do not name their project, and neither do unique IDs.
+    """
     domain = email.partition("@")[2]
     project = domain.removesuffix(ACCOUNT_DOMAIN)
     has_project = project != domain and "." not in project  # projects of the form `example.com:name` are rewritten
@@ -131,7 +134,7 @@ async def list_keys(gcp: GCPClient, account: AccountName) -> list[KeyResource]:
 
 
 async def has_key(gcp: GCPClient, account: AccountName, key_id: str) -> bool:
-    """Return whether GCP finds a key. Raises CloudError."""
+    """Return whether a key exists in GCP. Raises CloudError."""
     try:
         await gcp.call("GET", account.build_url("keys", key_id), operation=f"read a key of {account.email}")
     except CloudError as error:

@@ -30,7 +30,7 @@ from strongroom_node.sdk.rotation.root_schedule import RootSchedule, schedule_ro
 from strongroom_storage.transaction import Transaction
 
 NEW_KEY_WAIT_SECONDS: Final = 8.0
-"""How long a request waits until GCP accepts a new root key. After that, the task completes the rotation."""
+"""How long a request waits until GCP accepts a new root key. After that, a background task completes the rotation."""
 
 _NO_FEDERATION: Final = "plugin workload identity is not available; use credentials or the node's own identity."
 
@@ -71,9 +71,9 @@ class GCPKeyChange(msgspec.Struct, frozen=True, kw_only=True):
     old_key_id: str
     key: ServiceAccountKey
     old_key_digest: str
-    """Proves that the old key is still configured. Its ID does not, because any key file can claim that."""
+    """The SHA-256 of the old private key, to check that it is still configured. Any key file could claim its ID."""
     iam_url: str
-    """The endpoint that created the key. An endpoint configured with other credentials must not get its tokens."""
+    """The IAM endpoint that created the key. The key's tokens must not go to an endpoint set for another account."""
 
 
 def _compute_digest(key: ServiceAccountKey) -> str:
@@ -155,7 +155,7 @@ class GCPMount(Engine):
 
 
 class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
-    """The rotation of the configured key. GCP keys have no names, so a key is orphaned if its response is lost."""
+    """The rotation of the configured key. A key is orphaned if the create response is lost: we cannot name it."""
 
     cloud = "GCP"
     overlap_seconds = 600.0  # one successful login does not prove that the new key has fully propagated
@@ -207,7 +207,7 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
         return True
 
     async def has_new_key(self, change: GCPKeyChange) -> bool:
-        """Read the new key. It may be invisible for over a minute, so wait before abandoning it."""
+        """Return whether the new key exists. Retry a 404, because a new key may be invisible for over a minute."""
         url = self._locate_owner(change.key).build_url("keys", change.key.private_key_id)
         try:
             await self._gcp.rest.retry_until_consistent(

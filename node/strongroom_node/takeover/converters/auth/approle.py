@@ -29,7 +29,7 @@ def convert(mount: SourceMount) -> None:
     """Convert the roles, each followed by its secret IDs."""
     spellings = _read_name_spellings(mount)
     salt = b"" if (salt_record := mount.get("salt")) is None else salt_record.peek()
-    has_unknown_owners = False
+    has_unreadable_roles = False
     for record in mount.scan("role/"):
         prefixes: list[str] = []
         with mount.item(f"role/{record.name}", "roles") as item:
@@ -45,8 +45,8 @@ def convert(mount: SourceMount) -> None:
         elif prefixes:
             mount.omit(item.path, "its role is omitted", *prefixes)
         else:
-            has_unknown_owners = True
-    if has_unknown_owners:
+            has_unreadable_roles = True
+    if has_unreadable_roles:
         mount.omit("role/", "these secret IDs may belong to a role that is unreadable", *_ACCESSOR_PREFIXES)
     # The remaining secret IDs belong to deleted roles. The other records are indexes and the salt.
     mount.discard(*_ACCESSOR_PREFIXES, *_ACCESSOR_PREFIXES.values(), "role_id/", "salt")

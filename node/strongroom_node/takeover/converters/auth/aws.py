@@ -45,7 +45,7 @@ _PROFILE_ARN: Final = "bound_iam_instance_profile_arn"
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the configuration, the roles, and the lists of instances and denied role tags."""
+    """Convert the configuration, the roles, the identity access list and the role tag deny list."""
     convert_config(mount, "config/client", CLIENT, _read_client)
     convert_config(mount, "config/identity", IDENTITY, _read_identity)
     convert_config(mount, "config/tidy/identity-whitelist", TIDY[ACCESS_LIST], _read_tidy)
@@ -104,9 +104,9 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
     role = Role(
         auth_type=fields.text("auth_type") or EC2,
         role_id=fields.text("role_id") or random_uuid(),
-        constraints=_read_instance_bounds(fields),
-        principals=_read_bound(fields, "bound_iam_principal_arn"),
-        principal_ids=_read_bound(fields, "bound_iam_principal_id"),
+        constraints=_read_instance_constraints(fields),
+        principals=_read_constraint(fields, "bound_iam_principal_arn"),
+        principal_ids=_read_constraint(fields, "bound_iam_principal_id"),
         resolve_unique_ids=fields.boolean("resolve_aws_unique_ids"),
         inferred_entity_type=fields.text("inferred_entity_type"),
         inferred_aws_region=fields.text("inferred_aws_region"),
@@ -128,14 +128,14 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
     return role
 
 
-def _read_bound(fields: JSONFields, name: str) -> tuple[str, ...]:
-    """Return a list of bound values. Before Vault 0.9.6 each bound had one value, under the name without `_list`."""
+def _read_constraint(fields: JSONFields, name: str) -> tuple[str, ...]:
+    """Return the values of a `bound_*` constraint. Before Vault 0.9.6 it had one value and no `_list` suffix."""
     return read_list_or_single(fields, f"{name}_list", name)
 
 
-def _read_instance_bounds(fields: JSONFields) -> dict[str, tuple[str, ...]]:
-    bounds = {name: values for name in roles.INSTANCE_CONSTRAINTS if (values := _read_bound(fields, name))}
-    if ":instance-profile/" in fields.text(_ROLE_ARN):  # the first releases had one field for both
+def _read_instance_constraints(fields: JSONFields) -> dict[str, tuple[str, ...]]:
+    bounds = {name: values for name in roles.INSTANCE_CONSTRAINTS if (values := _read_constraint(fields, name))}
+    if ":instance-profile/" in fields.text(_ROLE_ARN):  # early releases stored instance profile ARNs in this field
         bounds[_PROFILE_ARN] = bounds.pop(_ROLE_ARN)
     if fields.integer("version") < _EXPLICIT_WILDCARDS_VERSION:
         for name in bounds.keys() & {_ROLE_ARN, _PROFILE_ARN}:
@@ -172,7 +172,7 @@ def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[
 
 
 def _read_login_value(login: SourceLogin, name: str) -> str:
-    """Return a field of a login's internal data. Before Vault 1.5, most were only in the token's metadata."""
+    """Return a field of a login's internal data. Before Vault 1.5, most fields were only in the token's metadata."""
     return login.internal.text(name) or login.metadata.get(name, "")
 
 

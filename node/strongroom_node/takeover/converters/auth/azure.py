@@ -28,7 +28,7 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     convert_config(mount, "config", CONFIG, partial(_read_config, mount))
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
-    mount.discard("wal/")  # its only kind of entry marks a root rotation, whose secrets are in the configuration
+    mount.discard("wal/")  # WAL entries only mark root rotations, whose secrets are in the configuration
 
 
 def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:

@@ -13,7 +13,7 @@ def reject_workload_identity(fields: JSONFields) -> None:
 
 
 def drop_root_schedule(item: Item, fields: JSONFields) -> None:
-    """Report a schedule of root rotations, for a mount type that rotates only on request."""
+    """Report that the root rotation schedule is dropped, for a mount type that rotates only on request."""
     if fields.raw("rotation_period", "rotation_schedule") and not fields.boolean("disable_automated_rotation"):
         item.report_change("the root credential is no longer rotated on a schedule: call config/rotate-root")
     fields.ignore("disable_automated_rotation", "rotation_policy", "rotation_window")

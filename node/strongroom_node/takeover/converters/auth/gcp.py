@@ -69,7 +69,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return the role and the caller. Vault has them only in the metadata, and renews no token that lacks them."""
+    """Return the role and the subject from the token's metadata. Vault does not renew a token that lacks them."""
     metadata = login.metadata
     account = metadata.get("service_account_id", "")
     is_instance = "instance_id" in metadata

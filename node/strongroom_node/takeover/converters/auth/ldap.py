@@ -31,7 +31,7 @@ _TRUE_IF_ABSENT: Final = {
     "case_sensitive_names": "CaseSensitiveNames",
     "use_pre111_group_cn_behavior": "use_pre111_group_cn_behavior",
 }
-"""A configuration from before these settings existed keeps the old behavior."""
+"""Stored names of the settings that default to true, so that a configuration that predates them behaves as before."""
 
 
 def convert(mount: SourceMount) -> None:

@@ -21,7 +21,7 @@ Reader = Callable[[Item, JSONFields], T]
 
 
 def convert_config(mount: SourceMount, key: str, records: Records[T], read: Reader[T]) -> None:
-    """Convert a configuration, if the mount has one. It restricts every login, so the mount depends on it."""
+    """Convert a configuration, if the mount has one. It restricts every login, so its item is essential."""
     if (record := mount.get(key)) is not None:
         with mount.item(key, is_essential=True) as item:
             records.put(item.tx, "", None, read(item, item.read_json(record)))
@@ -63,8 +63,9 @@ def read_request(
 ) -> Request:
     """Build the request that would write a record, so that the API's validation applies to it. Raises Omitted.
 
-    `names` are stored under their API names, `stored_as` has the stored names of other fields, and `values` are already
-    read. An empty string or list is left out, and so gets the API's default. False and 0 are passed on.
+    `names` lists the fields that are stored under their API names, and `stored_as` maps other API names to stored
+    names. `values` holds fields that the caller has already read. An empty string or list is left out, and so gets the
+    API's default. False and 0 are passed on.
     """
     path = next(path for path in paths if path.pattern == pattern)
     for name, stored_name in ({name: name for name in names} | dict(stored_as or {})).items():

@@ -16,7 +16,7 @@ GO_NAMES: Final = {
     "policies": "Policies",
     "ttl": "TTL",
 }
-"""The legacy fields of a record whose Go structure has no JSON names."""
+"""The stored names of the legacy fields in a record whose Go struct has no JSON tags."""
 
 COMMON_LEGACY_FIELDS: Final = ("max_ttl", "period", "policies", "ttl")
 """The legacy fields that the roles of most auth methods have."""
@@ -37,8 +37,9 @@ _READERS: Final = {
 def read_token_params(fields: JSONFields, *legacy: str, stored_as: Mapping[str, str] | None = None) -> TokenParams:
     """Return the token parameters of a record, validated as the API does. Raises Omitted.
 
-    Before Vault 1.2 the parameters had no `token_` prefix, and upgrades do not rewrite records. `legacy` lists those
-    that this record type had, and `stored_as` those whose stored name differs. Each applies if the new field is empty.
+    Before Vault 1.2 the parameters had no `token_` prefix, and upgrades do not rewrite records. `legacy` lists the
+    unprefixed fields of this record type, and `stored_as` maps further ones to their stored names. A legacy field
+    applies only if its `token_` field is empty.
     """
     legacy_names = {name: name for name in legacy} | dict(stored_as or {})
     values: dict[str, Any] = {

@@ -53,7 +53,7 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
 
 
 def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
-    """Raise Omitted unless the new server's configuration allows a device. Its options may hold a password."""
+    """Raise Omitted unless the new configuration allows a device. Reasons quote no option, which may be a password."""
     rules = build_audit_restrictions(namespace.conversion.config, ServerOptions())
     device, directories = rules.resolve_device(device)
     if not 0 < len(device.salt) <= SALT_BYTES_MAX:

@@ -28,14 +28,14 @@ from strongroom_node.takeover.records import Outcome, Record
 from strongroom_node.takeover.report import escape_path
 
 TOKEN_TYPES: Final = ("default", "service", "batch", "default-service", "default-batch")
-"""Vault's token types by number."""
+"""Vault's token types, indexed by their stored number."""
 
 _TABLES: Final = {"core/mounts": False, "core/local-mounts": False, "core/auth": True, "core/local-auth": True}
 """Whether each table lists auth methods. Vault stores a table as one record, and OpenBao one record for each mount."""
 
 _BUILTIN_MOUNTS: Final = {"sys/": "system", "identity/": "identity", "cubbyhole/": "cubbyhole", "auth/token/": "token"}
-_UNSUPPORTED_GRANTS: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
-"""Settings that only permit a feature that this server lacks."""
+_INEFFECTIVE_SETTINGS: Final = ("allowed_managed_keys", "delegated_auth_accessors", "identity_token_key")
+"""Mount settings that can be dropped, because they only grant access to features that this server lacks."""
 
 
 def convert_mount_tables(namespace: SourceNamespace) -> None:
@@ -75,13 +75,13 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
     if entry.path in _BUILTIN_MOUNTS:
         # A built-in mount cannot be omitted, so its unknown settings are reported as a separate omission.
         with namespace.item(f"sys/mounts/{entry.path}tune") as item:
-            _report_unsupported_grants(item, item.track(fields))
+            _report_ineffective_settings(item, item.track(fields))
         namespace.conversion.run(namespace.components.mounts.add(entry))
         namespace.report.items["mounts"] += 1
         _register_mount(mount)
         return
     with namespace.item(entry.path, "mounts") as item:
-        _report_unsupported_grants(item, item.track(fields))
+        _report_ineffective_settings(item, item.track(fields))
         _require_supported(mount, fields)
         with omit_on_error("its path conflicts with another mount or a namespace"):
             namespace.components.mounts.put_in_transaction(item.tx, entry)
@@ -174,8 +174,8 @@ def _read_config(config: JSONFields) -> MountConfig:
     )
 
 
-def _report_unsupported_grants(item: Item, fields: JSONFields) -> None:
-    for name in _UNSUPPORTED_GRANTS:
+def _report_ineffective_settings(item: Item, fields: JSONFields) -> None:
+    for name in _INEFFECTIVE_SETTINGS:
         if fields.object("config").raw(name):
             item.report_change(f"the setting {name} has no effect")
 

@@ -1,4 +1,4 @@
-"""OpenBao's namespaces. Each is listed in its parent, and has the whole layout below `namespaces/<uuid>/`."""
+"""OpenBao's namespaces. Each is listed in its parent, and has a full storage layout below `namespaces/<uuid>/`."""
 
 from strongroom_node.namespaces.descendants import hash_unlock_key
 from strongroom_node.namespaces.names import DEPTH_MAX, is_valid_name, parse_suffix
@@ -65,7 +65,7 @@ def _convert_record(
 
 
 def _omit_subtree(store: SourceStore, uuid: str) -> None:
-    """Omit the records of a namespace and of its descendants, under the entry that the report already has."""
+    """Omit the records of a namespace and its descendants. The report already lists the namespace as omitted."""
     pending = [uuid]
     while pending:
         for record in store.scan(f"namespaces/{pending.pop()}/"):

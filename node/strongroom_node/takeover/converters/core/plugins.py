@@ -1,4 +1,4 @@
-"""The plugin catalog and its pins, and the mounts of external plugins, whose records are carried unchanged."""
+"""The plugin catalog, pinned versions, and the mounts of external plugins, whose records are carried unchanged."""
 
 import hashlib
 import stat
@@ -35,12 +35,12 @@ from strongroom_node.takeover.items import Item
 
 _CATALOG_PREFIX: Final = "core/plugin-catalog/"
 _PINS_PREFIX: Final = "pinned/"
-_FILE_NAMES: Final = {"auth": "vault-plugin-auth-{}", "secret": "vault-plugin-secrets-{}", "database": "{}"}
-"""The file that replaces a plugin that is built into the source, but not into this server."""
+_REPLACEMENT_FILE_NAMES: Final = {"auth": "vault-plugin-auth-{}", "secret": "vault-plugin-secrets-{}", "database": "{}"}
+"""By plugin kind, the name of the binary that can replace a plugin that only the source has built in."""
 
 
 def convert_catalog(namespace: SourceNamespace) -> None:
-    """Convert the registered plugins, and then their pins."""
+    """Convert the registered plugins, and then their pinned versions."""
     if not namespace.namespace.is_root:
         return
     for record in namespace.scan(_CATALOG_PREFIX):
@@ -49,7 +49,7 @@ def convert_catalog(namespace: SourceNamespace) -> None:
                 _convert_executable(namespace.conversion, item, item.read_json(record))
     for record in namespace.scan(_CATALOG_PREFIX + _PINS_PREFIX):
         with namespace.item(f"sys/plugins/pins/{record.name}") as item:
-            _convert_pin(namespace.conversion, item, item.read_json(record))
+            _convert_pinned_version(namespace.conversion, item, item.read_json(record))
 
 
 def _get_catalog(conversion: Conversion) -> ExternalCatalog:
@@ -57,7 +57,7 @@ def _get_catalog(conversion: Conversion) -> ExternalCatalog:
 
 
 def _read_kind_name_version(fields: JSONFields) -> tuple[str, str, str]:
-    """Return the kind, name and version of a catalog entry or a pin."""
+    """Return the kind, name and version of a catalog entry or a pinned version."""
     kind = fields.choice("type", ("", *KINDS))
     if not (kind and is_valid_name(fields.text("name"))):
         raise Omitted("its type or its name is invalid")
@@ -86,7 +86,7 @@ def _add_version(version: str, executable: Executable, registration: Registratio
     return replace(registration, versions={**registration.versions, version: executable})
 
 
-def _convert_pin(conversion: Conversion, item: Item, fields: JSONFields) -> None:
+def _convert_pinned_version(conversion: Conversion, item: Item, fields: JSONFields) -> None:
     kind, name, version = _read_kind_name_version(fields)
 
     def pin(registration: Registration) -> Registration:
@@ -133,15 +133,15 @@ def adopt_plugin(
     if root.get(f"{_CATALOG_PREFIX}{_PINS_PREFIX}{kind}/{name}") is not None and not registration.pinned_version:
         return None  # it ran the pinned version, which is omitted
     if (registration.pinned_version or version) not in registration.versions:
-        command = _FILE_NAMES[kind].format(name)
+        command = _REPLACEMENT_FILE_NAMES[kind].format(name)
         is_missing_builtin = not (has_builtin or was_external or version) and is_valid_name(name)
         if not (is_missing_builtin and (sha256 := _hash_file(conversion, command))):
             return None
         replacement = partial(_add_version, "", Executable(command=command, sha256=sha256))
         update(replacement, f"the built-in plugin is replaced by the file {command} with the SHA-256 {sha256}")
-    tenant = namespace.namespace.path.rstrip("/")
-    if tenant and tenant not in registration.allowed_namespaces:
-        allowed_namespaces = (*registration.allowed_namespaces, tenant)
+    namespace_path = namespace.namespace.path.rstrip("/")
+    if namespace_path and namespace_path not in registration.allowed_namespaces:
+        allowed_namespaces = (*registration.allowed_namespaces, namespace_path)
         update(
             lambda current: replace(current, allowed_namespaces=allowed_namespaces),
             "only the namespaces that use it may mount it",

@@ -2,7 +2,7 @@
 
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.quotas.store import EXEMPT_PATHS, QuotaConfig
-from strongroom_node.system.quotas import QUOTAS_MAX, has_roles, normalize_quota_path
+from strongroom_node.system.quotas import QUOTAS_MAX, normalize_quota_path, supports_role_quotas
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -50,7 +50,7 @@ def _read_rule(namespace: SourceNamespace, name: str, fields: JSONFields) -> Rat
         path = normalize_quota_path(
             namespace.components, prefix + fields.text("mount_path") + fields.text("path_suffix")
         )
-    if fields.text("role") and not has_roles(namespace.components, path):
+    if fields.text("role") and not supports_role_quotas(namespace.components, path):
         raise Omitted("quotas for the roles of this auth method are not supported")
     if fields.number("rate") <= 0:
         raise Omitted("its rate is not valid")

@@ -21,7 +21,7 @@ def convert_settings(namespace: SourceNamespace) -> None:
         if record := namespace.get(key):
             with namespace.item(path) as item:
                 namespace.components.settings.put_in_transaction(item.tx, name, read(item.read_json(record)))
-    if record := namespace.get("sys/uiconfig_plaintext"):  # a copy outside the keyring, for a sealed server
+    if record := namespace.get("sys/uiconfig_plaintext"):  # an unencrypted copy, for a sealed server
         namespace.store.set_outcome(record.number, Outcome.OBSOLETE)
     if namespace.get("sys/counters/activity/config"):
         namespace.report_change("sys/internal/counters/config", "client counting and its settings are not supported")
@@ -32,7 +32,7 @@ def convert_settings(namespace: SourceNamespace) -> None:
 def _read_cluster(fields: JSONFields) -> dict[str, Any]:
     cluster = {"name": fields.text("name"), "id": fields.text("id")}
     if not all(cluster.values()):
-        raise Obsolete  # the first unseal generates both
+        raise Obsolete  # the first unseal generates a name and an ID
     return cluster
 
 

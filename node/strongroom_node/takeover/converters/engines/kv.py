@@ -25,10 +25,10 @@ from strongroom_node.takeover.items import Item
 from strongroom_storage.transaction import Transaction
 
 _INLINE_BYTES_MAX: Final = 4 << 20
-"""Versions beyond this size are written in transactions of their own."""
+"""Maximum total size of the versions in a secret's transaction. Each further version gets its own transaction."""
 
 _METADATA_VERSION_FIELD: Final = 401
-"""OpenBao counts the changes of a secret's metadata. The count matters only with field 400, which is not supported."""
+"""The protobuf field of OpenBao's metadata version. It matters only with field 400, which is not supported."""
 
 
 def convert(mount: SourceMount) -> None:
@@ -82,7 +82,7 @@ def _require_upgraded(mount: SourceMount, prefix: str) -> None:
 
 
 def _read_salt(mount: SourceMount, prefix: str) -> bytes:
-    """Return the salt of the versions' keys. A mount has none until its first version is written."""
+    """Return the salt of the versions' storage keys. A mount has none until its first version is written."""
     salt = mount.get(prefix + "salt")
     return b"-" if salt is None else salt.peek()
 
@@ -171,7 +171,7 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
 
 
 def _intern_author(authors: dict[bytes, int], encoded: bytes) -> int:
-    """Return the key of an encoded author; 0 if there is none, or if the secret already has too many."""
+    """Add an encoded author to `authors` and return its number; 0 if it is empty, or `authors` is full."""
     if encoded and len(authors) < AUTHORS_MAX:
         authors.setdefault(encoded, len(authors) + 1)
     return authors.get(encoded, 0)

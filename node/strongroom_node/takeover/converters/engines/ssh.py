@@ -25,10 +25,10 @@ from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome
 
 _CA_KEYS: Final = {"config/ca_private_key": "config/ca_bundle", "config/ca_public_key": "public_key"}
-"""The records of the key pair, each with its legacy record, which holds the bare key."""
-_TEMPLATE_GRANTS: Final = ("allow_commas_in_identity_templates", "allow_wildcards_in_identity_templates")
+"""The storage keys of the CA's key pair, each mapped to that of its legacy record, which holds the key without JSON."""
+_UNSUPPORTED_TEMPLATE_FLAGS: Final = ("allow_commas_in_identity_templates", "allow_wildcards_in_identity_templates")
 _DYNAMIC_KEY_FIELDS: Final = ("key", "key_bits", "admin_user", "install_script", "key_option_specs")
-"""Roles of every type had these, but only the removed type `dynamic` used them."""
+"""Fields that roles of every type had, but that only the removed type `dynamic` used."""
 
 
 def convert(mount: SourceMount) -> None:
@@ -85,7 +85,7 @@ def _read_role(item: Item, fields: JSONFields) -> SigningRole | OTPRole:
     if key_type not in {"ca", "otp"}:
         raise Omitted("only the key types ca and otp are supported")
     fields.ignore("role_version", *_DYNAMIC_KEY_FIELDS)
-    for name in _TEMPLATE_GRANTS:
+    for name in _UNSUPPORTED_TEMPLATE_FLAGS:
         if fields.boolean(name):
             item.report_change(f"{name} has no effect: such template values are rejected")
     with omit_on_error("its settings are invalid"):

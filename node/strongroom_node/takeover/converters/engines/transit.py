@@ -1,4 +1,4 @@
-"""The transit engine. A key's policy and its archive are the two halves of a backup."""
+"""The transit engine. A key's `policy/` and `archive/` records are parsed like those in a key backup."""
 
 from functools import partial
 from typing import Any, Final

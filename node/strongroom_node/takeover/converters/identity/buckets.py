@@ -25,7 +25,7 @@ from strongroom_node.takeover.report import escape_path
 
 @contextmanager
 def require_readable(record: Record) -> Iterator[None]:
-    """Stop the takeover if a record cannot be converted in any form, because its access restrictions are unknown."""
+    """Raise TakeoverFailed if the block fails to convert a record, whose access restrictions would then be lost."""
     try:
         yield
     except Exception as error:
@@ -50,7 +50,7 @@ def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufField
     return messages
 
 
-def find_owner(namespace: SourceNamespace, namespace_id: str) -> SourceNamespace | None:
+def find_record_namespace(namespace: SourceNamespace, namespace_id: str) -> SourceNamespace | None:
     """Return the namespace that a record names, which need not be where it is stored; None if it is not carried."""
     return namespace.conversion.namespaces.get(namespace_id) if namespace_id else namespace
 
@@ -72,7 +72,7 @@ def require_id(text: str) -> str:
 
 
 def read_policies(names: tuple[str, ...]) -> dict[str, Any]:
-    """Return the policy fields of an entity or group. They must not include `root`, in any spelling."""
+    """Return the policy fields of an entity or group, without `root` in any spelling."""
     return parse_policy_changes([name for name in names if "root" not in sanitize_policies([name])])
 
 

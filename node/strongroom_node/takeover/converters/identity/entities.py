@@ -26,7 +26,7 @@ def convert_entities(namespace: SourceNamespace) -> None:
                 local_aliases = buckets.unpack_bucket(mount, local_record)
         with buckets.require_readable(record):
             for entity_id, fields in buckets.unpack_bucket(mount, record).items():
-                if owner := buckets.find_owner(namespace, fields.text(12)):
+                if owner := buckets.find_record_namespace(namespace, fields.text(12)):
                     _convert_entity(owner, fields, local_aliases.get(entity_id) or ProtobufFields(b""))
     mount.discard("packer/local-aliases/buckets/", "casesensitivity")
 
@@ -94,7 +94,7 @@ def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
 
 
 def disable_entity(namespace: SourceNamespace, entity_id: str, reason: str) -> None:
-    """Disable a stored entity that has lost a restriction, which needs the operator's consent."""
+    """Disable a stored entity that has lost a restriction, and report it as an omission that needs consent."""
     with namespace.components.identity.view.transaction() as tx:
         if entity := entities.get(tx, entity_id):
             entities.put(tx, entity, replace(entity, disabled=True))

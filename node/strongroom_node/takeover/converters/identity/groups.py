@@ -46,7 +46,9 @@ def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufF
     for record in mount.scan("packer/group/buckets/", include_processed=True):
         with buckets.require_readable(record):
             messages = buckets.unpack_bucket(mount, record).values()
-            own_groups = [fields for fields in messages if buckets.find_owner(namespace, fields.text(13)) is namespace]
+            own_groups = [
+                fields for fields in messages if buckets.find_record_namespace(namespace, fields.text(13)) is namespace
+            ]
         yield from ((record, fields) for fields in own_groups)
 
 
@@ -96,7 +98,7 @@ def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
 
 
 def _deny_members(namespace: SourceNamespace, group_id: str, reason: str) -> None:
-    """Deny everything to the members of a stored group that has lost a restriction. This needs consent."""
+    """Deny everything to the members of a stored group that has lost a restriction, and report an omission."""
     components = namespace.components
     with components.identity.view.transaction() as tx:
         if group := groups.get(tx, group_id):

@@ -29,7 +29,7 @@ def convert_mfa(namespace: SourceNamespace) -> None:
     for record in namespace.scan(_METHODS_PREFIX):
         with namespace.item(_build_method_path(record.name), "mfa_methods") as item:
             fields = item.read_protobuf(record)
-            owner = buckets.find_owner(namespace, fields.text(10))
+            owner = buckets.find_record_namespace(namespace, fields.text(10))
             if owner is None:
                 raise Obsolete
             method = _read_method(fields)
@@ -55,7 +55,7 @@ def _read_method(fields: ProtobufFields) -> MFAMethod:
     return MFAMethod(id=buckets.require_id(fields.text(3)), name=fields.text(2), settings=settings)
 
 
-def _read_code_settings(fields: ProtobufFields) -> dict[str, Any]:
+def _read_totp_parameters(fields: ProtobufFields) -> dict[str, Any]:
     """Read the fields that a TOTP method and a seed share."""
     return {
         "period": fields.integer(2),
@@ -67,7 +67,7 @@ def _read_code_settings(fields: ProtobufFields) -> dict[str, Any]:
 
 def _read_totp(fields: ProtobufFields) -> dict[str, Any]:
     fields.ignore(9)  # self-enrollment, which only Vault Enterprise implements
-    return _read_code_settings(fields) | {
+    return _read_totp_parameters(fields) | {
         "issuer": fields.text(1),
         "key_size": fields.integer(6),
         "qr_size": fields.integer(7),
@@ -109,12 +109,12 @@ _READERS: Final[dict[str, tuple[int, Callable[[ProtobufFields], dict[str, Any]]]
     "duo": (8, _read_duo),
     "pingid": (9, _read_pingid),
 }
-"""The field that holds the settings of each type, and the function that returns them under the API's names."""
+"""By method type: the protobuf field with its settings, and the function that returns them under their API names."""
 
 
 def _convert_enforcement(namespace: SourceNamespace, record: Record) -> None:
     fields = ProtobufFields(record.peek())
-    owner = buckets.find_owner(namespace, fields.text(2))
+    owner = buckets.find_record_namespace(namespace, fields.text(2))
     if owner is None:
         namespace.discard(record)
         return
@@ -151,7 +151,7 @@ def _find_method(namespace: SourceNamespace, method_id: str) -> MFAMethod | None
 
 
 def _may_apply_in(descendant: SourceNamespace, enforcement: Enforcement) -> bool:
-    """Return whether a descendant needs a copy: in OpenBao an enforcement also applies there, and here it does not."""
+    """Return whether a descendant needs a copy of an enforcement. Only OpenBao applies enforcements to descendants."""
     identity_ids = (*enforcement.identity_entity_ids, *enforcement.identity_group_ids)
     return (
         bool(enforcement.auth_method_types)
@@ -161,7 +161,7 @@ def _may_apply_in(descendant: SourceNamespace, enforcement: Enforcement) -> bool
 
 
 def _put_enforcement(namespace: SourceNamespace, enforcement: Enforcement, methods: list[MFAMethod], note: str) -> None:
-    """Store an enforcement, with a copy of those of its methods that an ancestor has."""
+    """Store an enforcement, and copy its methods into the namespace, since they may belong to an ancestor."""
     store = namespace.components.identity.mfa
     path = f"identity/mfa/login-enforcement/{enforcement.name}"
     if store.get_enforcement(enforcement.name):
@@ -196,7 +196,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
             key = inline_key if record is None else item.read_json(record).text("key")
             if not key:
                 raise Obsolete  # a merge in Vault moves the settings but not the key, so no code was accepted
-            seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_code_settings(fields)).validate()
+            seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_totp_parameters(fields)).validate()
             tx = item.tx.at(namespace.components.identity.mfa.view)
             tx.put(f"{records.SECRET}{method_id}/{entity_id}", records.encode(seed))
 

@@ -36,7 +36,7 @@ _CLIENTS_PREFIX: Final = "oidc_provider/client/"
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the records, each after those that it refers to. The rest of `identity/` has steps of its own."""
+    """Convert the OIDC records in dependency order. Other steps in `registry.STEPS` convert the rest of `identity/`."""
     if record := mount.get("oidc_tokens/config/"):
         with mount.item("oidc/config") as item:
             config = Config(issuer=item.read_json(record).text("issuer"))
@@ -82,8 +82,10 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
         DAY_SECONDS,
         DAY_SECONDS,
     )
-    has_users = any(mount.store.has_records(mount.prefix + prefix) for prefix in (_ROLES_PREFIX, _CLIENTS_PREFIX))
-    if is_default and not has_users and not fields.has("signing_key"):
+    has_roles_or_clients = any(
+        mount.store.has_records(mount.prefix + prefix) for prefix in (_ROLES_PREFIX, _CLIENTS_PREFIX)
+    )
+    if is_default and not has_roles_or_clients and not fields.has("signing_key"):
         raise Obsolete  # like OpenBao, this server generates it on first use
     signing_key = _read_key_pair(fields.raw("signing_key"), settings["algorithm"])
     next_key = _read_key_pair(fields.raw("next_signing_key"), settings["algorithm"])

@@ -18,7 +18,7 @@ _MOUNT: Final = "cubbyhole/"
 
 
 class CubbyholeConverter:
-    """Joins the directories of all cubbyhole mounts with their tokens, which must be converted before `convert`."""
+    """Matches each cubbyhole's storage directory to its token. Convert the tokens before calling `convert`."""
 
     def __init__(self, conversion: Conversion, owners: OwnerIndex) -> None:
         self._owners = owners
@@ -34,7 +34,7 @@ class CubbyholeConverter:
                 self._mounts.append((mount, _read_salt(namespace)))
 
     def add_owner(self, token: str, cubbyhole_id: str, salted_id: str) -> None:
-        """Record the directories of a token. One with a chosen ID has no `cubbyhole_id`, and a hash in each mount."""
+        """Record a token's directories: its `cubbyhole_id`, or for a custom token ID, a hash in each mount."""
         directories = [cubbyhole_id]
         if not token.startswith(("hvs.", "s.")):
             directories += [_hash_directory(mount, salt, token, salted_id) for mount, salt in self._mounts]

@@ -39,7 +39,7 @@ _REDUNDANT_AUTH_FIELDS: Final = (
     "token_policies",
     "token_type",
 )
-"""A lease keeps the response to the login. Requests are authorized by the token's record and its entity instead."""
+"""Ignored fields of the login response in a lease. Authorization uses the token's record and its entity instead."""
 
 
 def read_live_token(
@@ -64,7 +64,7 @@ def read_live_token(
         raise Obsolete
     last_renewal = lease.time("last_renewal_time")
     item.report_write_time(max(lease.time("issue_time"), last_renewal, entry.creation_time))
-    lease_limit = auth.seconds("explicit_max_ttl")
+    lease_explicit_max_ttl = auth.seconds("explicit_max_ttl")
     entry = replace(
         entry,
         lease_id="" if record is None else lease_id,
@@ -74,7 +74,7 @@ def read_live_token(
         ttl=auth.seconds("lease") or entry.creation_ttl,
         max_ttl=auth.seconds("max_ttl"),
         # The lease also has the limit of a token role, which each renewal reads from the role.
-        explicit_max_ttl=entry.explicit_max_ttl or (0.0 if entry.role else lease_limit),
+        explicit_max_ttl=entry.explicit_max_ttl or (0.0 if entry.role else lease_explicit_max_ttl),
         renewable=auth.boolean("renewable"),
         no_default_policy=auth.boolean("no_default_policy"),
     )
@@ -102,7 +102,7 @@ def _read_record(fields: JSONFields) -> TokenEntry:
     )
 
 
-def find_issuer(namespace: SourceNamespace, entry: TokenEntry) -> SourceMount:
+def find_auth_mount(namespace: SourceNamespace, entry: TokenEntry) -> SourceMount:
     """Return the auth method that issued a token. A wrapping token has the path of the request that it wraps."""
     mount = None if entry.policies == (WRAPPING,) else namespace.find_mount(entry.path + "/")
     return mount if mount is not None and mount.entry.is_auth else namespace.mounts["auth/token/"]

@@ -1,4 +1,4 @@
-"""The report's entries for omitted tokens and leases. Each mount has one, however many of them it has."""
+"""The report's entries for omitted tokens and leases. All omissions of a mount share one entry."""
 
 from collections import Counter, defaultdict
 from typing import Final

@@ -10,7 +10,7 @@ from strongroom_node.takeover.records import Outcome, Record
 
 
 class OwnerToken(NamedTuple):
-    """A token of the source. A carried one has its salted ID in `key`, and any other its `record`, if that is known."""
+    """A token of the source. If it is carried, `key` is its salted ID. Otherwise `record` is its record, if known."""
 
     outcome: Outcome
     key: str = ""

@@ -48,7 +48,7 @@ class TokenConverter:
             return OwnerToken(Outcome.OMITTED)
 
     def _list_pending_ancestors(self, record: Record) -> list[Record]:
-        """Return a token, its parent and so on, as far as they are pending. A cycle ends the list."""
+        """Return a token's record, followed by those of its pending ancestors, nearest first. A cycle ends the list."""
         chain = {record.number: record}
         while (parent := self._find_parent(_peek_ids(record)[1])) and parent.record and not parent.outcome:
             record = parent.record
@@ -72,7 +72,7 @@ class TokenConverter:
     def _put_token(self, item: Item, fields: JSONFields, token: str, name: str) -> None:
         namespace = self._namespace
         entry, auth = entries.read_live_token(namespace, item, fields, name)
-        mount = entries.find_issuer(namespace, entry)
+        mount = entries.find_auth_mount(namespace, entry)
         item.path = build_omission_path(mount)
         # Old versions of Vault left the parent in the record of an orphan, so a missing parent revokes nothing.
         parent = self._find_parent(fields.text("parent", "Parent"))

@@ -15,7 +15,7 @@ _INDEXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/token/salt",
 
 
 def convert_tokens(root: SourceNamespace) -> None:
-    """Convert all namespaces in the call for root, because a token can own leases and cubbyholes in descendants."""
+    """Convert all namespaces when called for the root namespace: a token can own descendants' leases and cubbyholes."""
     if not root.namespace.is_root:
         return
     convert_keys(root)

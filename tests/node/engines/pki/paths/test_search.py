@@ -100,7 +100,7 @@ async def test_unreplaced_filter_lists_a_certificate_until_a_successor_covers_al
 
 async def test_unreplaced_filter_finds_successors_despite_many_subdomains(ca_mount, issue, monkeypatch):
     """The search also lists the successors of a name only once, however many certificates have that name."""
-    monkeypatch.setattr(search, "SUCCESSORS_MAX", 2)
+    monkeypatch.setattr(search, "REPLACEMENT_CANDIDATES_MAX", 2)
     for name in ("x", "y", "z"):
         await issue(f"{name}.example.com", 1)
     for _ in range(5):

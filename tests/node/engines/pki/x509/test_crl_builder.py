@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
-from strongroom_node.engines.pki.x509.crl_builder import build_crl, build_frame, encode_entry
+from strongroom_node.engines.pki.x509.crl_builder import build_crl, build_crl_skeleton, encode_entry
 from strongroom_node.engines.pki.x509.der import encode_extension
 from strongroom_node.engines.pki.x509.keypair import encode_public_der
 from strongroom_node.engines.pki.x509.signer import CASigner, to_datetime
@@ -37,8 +37,8 @@ NAME = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Lists")])
 def make_crl(kind, entries, base=None):
     private, options = KEYS[kind]
     signer = CASigner(NAME, private, x509.AuthorityKeyIdentifier.from_issuer_public_key(private.public_key()))
-    frame = build_frame(signer, options, 7, (NOW, NOW + 3600), base)
-    return run_unbatched(build_crl(signer, options, frame, [encode_entry(*entry) for entry in entries]))
+    skeleton = build_crl_skeleton(signer, options, 7, (NOW, NOW + 3600), base)
+    return run_unbatched(build_crl(signer, options, skeleton, [encode_entry(*entry) for entry in entries]))
 
 
 REVOKED = st.tuples(st.integers(1, 2**159 - 1), st.integers(0, 2**32), st.sampled_from([0, 1, 3, 4, 5]))

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.aws import config, roles, sessions, static_roles, users
 from strongroom_node.engines.aws.engine import LEASE, ROLES, ROOT, AWSLeaseConfig, RootConfig
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
-from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import schedule_rotation
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -51,7 +51,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("static-roles/"):
         with mount.item(f"static-roles/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, record.name, item.read_json(record))
-    omit_wal(mount, "UserName")
+    omit_wal_entries(mount, "UserName")
 
 
 def _read_root(fields: JSONFields) -> RootConfig:

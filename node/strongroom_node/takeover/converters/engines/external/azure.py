@@ -12,7 +12,7 @@ from strongroom_node.sdk.cloud.azure.client import find_environment
 from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
-from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -20,7 +20,7 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
 _LEGACY_PASSWORD_TTL_SECONDS: Final = 10 * 365 * 86400.0
-"""The lifetime of a leased password, before Vault stored its expiry with the lease."""
+"""The assumed lifetime of a leased password whose lease, written by an older Vault, has no expiry for it."""
 
 
 def convert(mount: SourceMount) -> None:
@@ -33,7 +33,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             _convert_role(mount, item, record.name, item.read_json(record))
-    omit_wal(mount, "AppID", "SpID")
+    omit_wal_entries(mount, "AppID", "SpID")
 
 
 def _read_config(item: Item, fields: JSONFields, now: float) -> Config:
@@ -79,7 +79,7 @@ def _convert_role(mount: SourceMount, item: Item, name: str, fields: JSONFields)
     if is_persistent:
         object_id = fields.text("managed_application_object_id") or object_id
         application = _read_application(fields, object_id, _require_tenant(mount), 0.0)
-        application = _adopt_assignments(replace(application, role=key, client_id=role.client_id), role)
+        application = _match_assignments(replace(application, role=key, client_id=role.client_id), role)
         APPLICATIONS.put(item.tx, application.name, None, application)
         role = replace(role, application_object_id=object_id, application_name=application.name)
     ROLES.put(item.tx, key, None, role)
@@ -104,7 +104,7 @@ def _read_application(fields: JSONFields, object_id: str, tenant_id: str, change
     )
 
 
-def _adopt_assignments(application: Application, role: Role) -> Application:
+def _match_assignments(application: Application, role: Role) -> Application:
     """Match Vault's assignments to the role's grants. Otherwise the role's next write would delete them as surplus."""
     if len(application.assignment_ids) != len(role.azure_roles):
         raise Omitted("its role assignments do not match its azure_roles")

@@ -26,7 +26,7 @@ from strongroom_node.takeover.context import ConvertedLease, MountConverter, Sou
 from strongroom_node.takeover.converters.core.plugins import adopt_plugin
 from strongroom_node.takeover.converters.engines.external.wal import (
     STATIC_ROTATION,
-    PendingPasswords,
+    InterruptedRotations,
     read_static_passwords,
 )
 from strongroom_node.takeover.converters.requests import build_request
@@ -49,8 +49,8 @@ _CONNECTION_DETAIL_FIELDS: Final = (
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the connections, and then the roles of those that are carried."""
-    root_wal = PendingPasswords(mount, "rotateRootWALKey", "ConnectionName")
+    """Convert the connections, and then the roles of the carried connections."""
+    root_wal = InterruptedRotations(mount, "rotateRootWALKey", "ConnectionName")
     for record in mount.scan("config/"):
         version = _select_external_version(mount, record)
         with mount.item(f"config/{record.name}", "connections") as item:
@@ -58,7 +58,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("role/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             ROLES.put(item.tx, validate_name(record.name), None, _read_role(mount, item, item.read_json(record)))
-    static_wal = PendingPasswords(mount, STATIC_ROTATION, "role_name")
+    static_wal = InterruptedRotations(mount, STATIC_ROTATION, "role_name")
     for record in mount.scan("static-role/"):
         with mount.item(f"static-roles/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, validate_name(record.name), item.read_json(record), static_wal)
@@ -80,7 +80,7 @@ def _select_external_version(mount: SourceMount, record: Record) -> str | None:
 
 
 def _convert_connection(
-    mount: SourceMount, item: Item, name: str, fields: JSONFields, version: str | None, wal: PendingPasswords
+    mount: SourceMount, item: Item, name: str, fields: JSONFields, version: str | None, wal: InterruptedRotations
 ) -> None:
     now = mount.conversion.now
     config = _read_connection(fields, now) if version is None else _read_external_connection(fields, version, now)
@@ -139,7 +139,7 @@ def _is_connection_omitted(mount: SourceMount, name: str) -> bool:
 
 
 def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None:
-    """Return a role's connection, or None if it was deleted. If it is omitted, the role shares its report entry."""
+    """Return a role's connection, or None if deleted. If it is omitted, omit the role under the connection's path."""
     if _is_connection_omitted(mount, name):
         item.path = f"config/{name}"
         raise Omitted("the connection is omitted")
@@ -184,7 +184,9 @@ def _read_credential_config(fields: JSONFields, config: Config | None) -> dict[s
     return {"password_policy": policy} if policy else {}
 
 
-def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: PendingPasswords) -> None:
+def _convert_static_role(
+    mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: InterruptedRotations
+) -> None:
     now = mount.conversion.now
     account = fields.object("static_account")
     passwords = read_static_passwords(item, name, account, wal, now)
@@ -240,7 +242,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
 
 @lru_cache(maxsize=CONNECTIONS_MAX)
 def _list_hosts(plugin_name: str, url: str, host: str, port: int) -> tuple[str, ...]:
-    """Return a connection's servers. Parsing its URL for each lease would take half of the lease's conversion."""
+    """Return a connection's servers. Without the cache, parsing the URL takes half the time to convert a lease."""
     address = parse_address(Config(plugin_name=plugin_name, connection_url=url, host=host, port=port)).address
     return tuple(f"{name}:{number}" for name, number in address.hosts)
 

@@ -29,7 +29,7 @@ from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import Records
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
-from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -53,7 +53,7 @@ def convert(mount: SourceMount) -> None:
         with mount.item(IMPERSONATED_ACCOUNTS.prefix + record.name, "roles") as item:
             account = _read_impersonated_account(item.read_json(record))
             IMPERSONATED_ACCOUNTS.put(item.tx, validate_name(record.name), None, account)
-    omit_wal(mount, "RoleSet", "StaticAccount")
+    omit_wal_entries(mount, "RoleSet", "StaticAccount")
 
 
 def _read_config(fields: JSONFields, now: float) -> Config:
@@ -86,7 +86,7 @@ def _read_impersonated_account(fields: JSONFields) -> ImpersonatedAccount:
 
 
 def _convert_managed_account(item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields) -> None:
-    """Store a roleset or static account, and list in its ledger what Vault would delete with it."""
+    """Store a roleset or static account, and record its grants and keys in its ledger for later deletion."""
     fields.ignore("Name", "RawBindings")
     is_roleset = records is ROLESETS
     account = _read_managed_account(fields, _read_account_name(fields.object("AccountId") if is_roleset else fields))

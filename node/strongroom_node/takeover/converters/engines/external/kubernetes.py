@@ -9,7 +9,7 @@ from strongroom_node.engines.kubernetes.engine import CONFIG, ROLES, Role
 from strongroom_node.engines.kubernetes.objects import is_namespace, is_object_name, parse_rules, plan_objects
 from strongroom_node.sdk.reservations import Reservation
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
-from strongroom_node.takeover.converters.engines.external.wal import omit_wal
+from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -39,7 +39,7 @@ def convert(mount: SourceMount) -> None:
             with omit_on_error("its generated_role_rules are invalid"):
                 rules = parse_rules(role.generated_role_rules) if role.generated_role_rules else ()
             ROLES.put(item.tx, ROLES.key(request), None, replace(role, rules=rules))
-    omit_wal(mount, "Name")
+    omit_wal_entries(mount, "Name")
 
 
 def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
@@ -61,7 +61,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
 
 
 def _list_object_paths(internal: JSONFields) -> list[str]:
-    """Return the URL paths of the objects that Vault created for a lease. They all have one name."""
+    """Return the URL paths of the objects that Vault created for a lease. They all have the same name."""
     internal.ignore("role")
     namespace = internal.text("service_account_namespace")
     name = internal.text("created_service_account")

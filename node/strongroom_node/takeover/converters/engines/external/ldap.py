@@ -30,7 +30,7 @@ from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.engines.external.wal import (
     STATIC_ROTATION,
-    PendingPasswords,
+    InterruptedRotations,
     read_static_passwords,
 )
 from strongroom_node.takeover.converters.requests import build_request
@@ -51,7 +51,7 @@ _LOGIN_SETTINGS: Final = (
     *("discoverdn", "deny_null_bind", "username_as_alias", "use_pre111_group_cn_behavior", "max_page_size"),
     *("CaseSensitiveNames", "enable_samaccountname_login"),
 )
-"""The engine shares its record type with the auth method, and does not use these fields."""
+"""Fields that only the auth method uses. Vault's engine stores them because it shares the method's record type."""
 
 _PREVIOUS_BIND_PASSWORD_SECONDS: Final = 600.0
 """For this long after a root rotation, Vault also tries the previous password, because replicas may lag."""
@@ -68,7 +68,7 @@ def convert(mount: SourceMount) -> None:
         with mount.item(f"role/{record.name}", "roles") as item:
             role = _read_role(item.read_json(record), record.name, mount.conversion.now)
             ROLES.put(item.tx, _validate_name(record.name), None, role)
-    wal = PendingPasswords(mount, STATIC_ROTATION, "role_name")
+    wal = InterruptedRotations(mount, STATIC_ROTATION, "role_name")
     for record in mount.scan("static-role/"):
         with mount.item(f"static-role/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, record.name, item.read_json(record), wal)
@@ -138,7 +138,9 @@ def _guess_account_dn(mount: SourceMount, username: str) -> str:
     return normalize_dn(f"{settings.userattr}={username},{settings.userdn}")
 
 
-def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: PendingPasswords) -> None:
+def _convert_static_role(
+    mount: SourceMount, item: Item, name: str, fields: JSONFields, wal: InterruptedRotations
+) -> None:
     now = mount.conversion.now
     account = fields.object("static_account")
     passwords = read_static_passwords(item, name, account, wal, now)
@@ -164,7 +166,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
 def _convert_set(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
     usernames = tuple(dict.fromkeys(fields.texts("service_account_names")))
     for key in (f"{prefix}/{username}" for username in usernames for prefix in ("checkout", "password")):
-        if record := mount.get(key):  # first claim all, so that they share the outcome of the set
+        if record := mount.get(key):  # claim all records first, so that they share the set's outcome
             item.claim(record)
     data = {
         "service_account_names": usernames,
@@ -215,8 +217,8 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
 def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> dict[str, Any]:
     """Link a lease to its check-out, and identify the borrower's token as our engine does.
 
-    A lease outlives its check-in, and its expiry must not check in a later check-out. Only the password in its response
-    shows which check-out it belongs to, and a renewal drops the response. Without the response the lease counts as
+    A lease remains after a check-in, and its expiry must not end a later check-out. Only the password in the stored
+    response identifies its check-out, and a renewal drops the response. Without the response the lease counts as
     current, so that its expiry rotates the password.
     """
     username = lease.internal.text("service_account_name")

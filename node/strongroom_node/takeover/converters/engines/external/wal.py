@@ -15,7 +15,7 @@ STATIC_ROTATION: Final = "staticRotationKey"
 
 
 class WALEntry(NamedTuple):
-    """One entry. `data` is not tracked, because an entry describes a change and restricts nothing."""
+    """One entry. `data` is not checked for unread fields, because an entry restricts nothing."""
 
     record: Record
     kind: str
@@ -34,7 +34,7 @@ def scan_wal(mount: SourceMount) -> Iterator[WALEntry]:
         yield entry
 
 
-def omit_wal(mount: SourceMount, *name_fields: str) -> None:
+def omit_wal_entries(mount: SourceMount, *name_fields: str) -> None:
     """Omit the entries of interrupted creations and deletions. One of `name_fields` names the object."""
     for entry in scan_wal(mount):
         name = entry.data.raw(*name_fields)
@@ -43,18 +43,18 @@ def omit_wal(mount: SourceMount, *name_fields: str) -> None:
         mount.omit(f"wal/{entry.record.name}", reason, entry.record)
 
 
-class PendingPasswords:
-    """The interrupted rotations of one kind, by the name of the role or connection that the field `owner` holds."""
+class InterruptedRotations:
+    """The WAL entries of interrupted rotations of one kind, by the role or connection that `name_field` names."""
 
-    def __init__(self, mount: SourceMount, kind: str, owner: str) -> None:
+    def __init__(self, mount: SourceMount, kind: str, name_field: str) -> None:
         self._mount = mount
         self._entries: defaultdict[str, list[WALEntry]] = defaultdict(list)
         for entry in scan_wal(mount):
             if entry.kind == kind:
-                self._entries[str(entry.data.raw(owner))].append(entry)
+                self._entries[str(entry.data.raw(name_field))].append(entry)
 
     def claim_latest(self, item: Item, name: str, is_current: Callable[[JSONFields], bool]) -> JSONFields:
-        """Claim the newest current entry of an owner, and return its data; an empty object if there is none."""
+        """Claim the newest entry for `name` that satisfies `is_current`, and return its data, or an empty object."""
         entries = [entry for entry in self._entries.get(name, ()) if is_current(entry.data)]
         if not entries:
             return JSONFields(None)
@@ -67,7 +67,9 @@ class PendingPasswords:
         self._mount.discard(*(entry.record for entries in self._entries.values() for entry in entries))
 
 
-def read_static_passwords(item: Item, name: str, account: JSONFields, wal: PendingPasswords, now: float) -> Passwords:
+def read_static_passwords(
+    item: Item, name: str, account: JSONFields, wal: InterruptedRotations, now: float
+) -> Passwords:
     """Read the `static_account` of a database or LDAP role, with the password of an interrupted rotation."""
     username = account.text("username")
     password = account.text("password") or account.data("private_key").decode()

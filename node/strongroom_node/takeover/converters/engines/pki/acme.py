@@ -31,7 +31,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 _STATUSES: Final = ("valid", "deactivated", "revoked")
 _UNKNOWN_BINDING_ID: Final = "unknown"
-"""OpenBao records that an account had an EAB, but not its ID."""
+"""Placeholder for an EAB's ID. OpenBao records that an account had an EAB, but not its ID."""
 
 
 def convert_acme(mount: SourceMount) -> None:

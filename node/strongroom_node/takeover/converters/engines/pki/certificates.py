@@ -38,7 +38,8 @@ class _IssuerIndex:
     def find_signer(self, certificate: ParsedCertificate) -> str:
         """Return the ID of the issuer of a stored certificate, or "".
 
-        The mount has signed or verified each one, so an unambiguous key ID saves the cost of a signature check.
+        The signature is checked only if the key ID matches no single CA, because the mount has already signed or
+        verified each stored certificate.
         """
         candidates = self._by_subject.get(certificate.issuer, [])
         authority_key_id = decode_authority_key_id(certificate.extensions)
@@ -56,7 +57,7 @@ class _IssuerIndex:
 
 
 def convert_certificates(mount: SourceMount) -> None:
-    """Convert the inventory, and store each revocation with a pending CRL entry.
+    """Convert the stored certificates, and store each revocation with a pending CRL entry.
 
     Revocations are essential: without one of them, the CA would report a revoked certificate as valid.
     """
@@ -65,20 +66,20 @@ def convert_certificates(mount: SourceMount) -> None:
         with mount.item(f"cert/{record.name}", "certificates") as item, omit_on_error("it is not a valid certificate"):
             certificate = ParsedCertificate(item.read(record))
             _put_certificate(item.tx, certificate, issuers.find_signer(certificate))
-    has_orphans = False
+    has_missing_issuers = False
     for record in mount.scan("revoked/"):
         with mount.item(f"cert/{record.name}", "revocations", is_essential=True) as item:
-            has_orphans |= not _convert_revocation(item, item.read_json(record), issuers)
-    if has_orphans:
+            has_missing_issuers |= not _convert_revocation(item, item.read_json(record), issuers)
+    if has_missing_issuers:
         reason = "the issuer of some revoked certificates is missing; import it to list them on its own CRL"
         mount.report_change("certs/revoked", reason)
     for record in mount.scan("config/issuer/", include_processed=True):
         with mount.item(f"issuer/{record.name}", is_essential=True) as item:
-            _list_revoked_issuer(item.tx, JSONFields.decode(record.peek()), issuers)
+            _put_issuer_revocation(item.tx, JSONFields.decode(record.peek()), issuers)
 
 
-def _list_revoked_issuer(tx: Transaction, fields: JSONFields, issuers: _IssuerIndex) -> None:
-    """List a revoked issuer on its parent's CRL, even if it is omitted. Vault needs no revocation record for that."""
+def _put_issuer_revocation(tx: Transaction, fields: JSONFields, issuers: _IssuerIndex) -> None:
+    """Add a revoked issuer, even an omitted one, to its parent's CRL. Vault may have no revocation record for it."""
     if revoked_at := read_revocation_time(fields):
         certificate = ParsedCertificate(parse_pem_blocks(fields.text("certificate"))[0].der)
         for parent_id, parent in issuers.by_id.items():

@@ -36,7 +36,7 @@ def convert_config(mount: SourceMount) -> None:
 
 
 def read_urls(fields: JSONFields) -> CertificateURLs:
-    """Read the URLs of a mount or an issuer. They stay as they are in old certificates, even without a scheme."""
+    """Read the URLs of a mount or an issuer. They are kept as old certificates have them, even without a scheme."""
     urls = read_struct(fields, CertificateURLs)
     if not all(url.isascii() for name in URL_LIST_NAMES for url in getattr(urls, name)):
         raise Omitted("a URL is not ASCII, so no certificate can contain it")
@@ -78,6 +78,6 @@ def _read_auto_tidy(fields: JSONFields) -> AutoTidyConfig:
 
 
 def _read_durations(fields: JSONFields, defaults: msgspec.Struct, suffix: str) -> dict[str, Any]:
-    """Read the durations whose names have a suffix. One that an old record lacks gets its default."""
+    """Read the durations whose names end with `suffix`. A zero or missing duration gets its default."""
     names = (name for name in defaults.__struct_fields__ if name.endswith(suffix))
     return {name: int(fields.seconds(name)) or getattr(defaults, name) for name in names}

@@ -1,4 +1,4 @@
-"""The CRLs of a PKI mount. The old ones are served until the first rebuild, whose number is higher."""
+"""The CRLs of a PKI mount. The old CRLs are served until the first rebuild, which uses a higher CRL number."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -27,7 +27,7 @@ from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.records import Outcome, Record
 
 DER_BYTES_MAX: Final = 512 << 10
-"""An old CRL is stored in one record, which may have 1 MiB. A larger one is signed again by the takeover."""
+"""Maximum size of a carried CRL, which must fit one record of 1 MiB. The takeover rebuilds a larger CRL."""
 
 _OBSOLETE_KEYS: Final = ("crl", "crls/", "delta-crl", "delta-wal/", "unified-crls/", "unified-delta-wal/")
 
@@ -45,7 +45,7 @@ class _OldCRL:
 
 
 def convert_crls(mount: SourceMount) -> None:
-    """Store the CRL of each CA that has its key."""
+    """Store the CRL of each CA whose key is in the mount."""
     engine = cast("PKIEngine", mount.engine)
     locations = _locate_crls(mount, engine)
     for ca_id in map_cas_to_issuers(engine):
@@ -131,7 +131,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
 
 
 def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevocationList) -> Iterator[str]:
-    """Yield the pending entries that a CRL lists. The others stay pending, for the next delta or complete CRL."""
+    """Yield the storage keys of the pending entries that a CRL lists. Other entries stay pending for the next CRL."""
     for entry in crl:
         serial = format_serial_key(entry.serial_number)
         if packed := mount.view.get(REVOKED + serial):

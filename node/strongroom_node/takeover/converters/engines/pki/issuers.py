@@ -66,7 +66,7 @@ _ALGORITHMS: Final = {
     18: "MLDSA65",
     19: "MLDSA87",
 }
-"""By the number of Go's `x509.SignatureAlgorithm`."""
+"""Signature algorithm names by the value of Go's `x509.SignatureAlgorithm`."""
 
 
 def convert_issuers(mount: SourceMount) -> None:
@@ -185,7 +185,7 @@ def _convert_bundle(item: Item, fields: JSONFields) -> None:
 
 
 def _complete_chains(mount: SourceMount, old_chains: dict[str, set[bytes]]) -> None:
-    """Compute the chains, remove omitted issuers from the manual ones, and report those that differ."""
+    """Compute the chains, remove omitted issuers from each `manual_chain`, and report shortened chains."""
     with mount.view.transaction() as tx:
         update_chains(tx, {})
     names = load_directory(mount.view, ISSUER_DIRECTORY).names
