@@ -9,9 +9,9 @@ from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.approvals.step import ApprovalStep
 from strongroom_node.core.approvals.store import ApprovalStore
 from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.dependencies import DescendantAccess, NamespaceDependencies
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.leased_secrets import LeasedSecrets
-from strongroom_node.core.links import DescendantAccess, NamespaceDependencies
 from strongroom_node.core.mounts import external
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.plugins import PluginCatalog

@@ -15,7 +15,7 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.cache_budget import CacheBudget
 
 if TYPE_CHECKING:
-    from strongroom_node.namespaces.links import TreeDependencies
+    from strongroom_node.namespaces.dependencies import TreeDependencies
 
 
 class TenantACLResolver(ACLResolver):

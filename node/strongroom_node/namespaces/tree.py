@@ -12,8 +12,8 @@ from strongroom_node.core.mounts.periodic import PeriodicRunner
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.services import NodeServices
 from strongroom_node.namespaces.boundary import Boundary
+from strongroom_node.namespaces.dependencies import TreeDependencies
 from strongroom_node.namespaces.ledger import Ledger
-from strongroom_node.namespaces.links import TreeDependencies
 from strongroom_node.namespaces.pipeline import TenantAdmission, TenantPipeline
 from strongroom_node.namespaces.scheduler import NamespaceScheduler
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, NamespaceStore, build_not_found_error

@@ -6,7 +6,7 @@ from functools import partial
 from typing import NamedTuple
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.links import DescendantAccess
+from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.events.event import Event
 from strongroom_node.policy.acl import ACL

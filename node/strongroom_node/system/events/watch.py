@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.links import DescendantAccess
+from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
