@@ -169,12 +169,12 @@ class SiteWorld:
 
     # The network
 
-    async def _send_request(self, client, _method, url, *, body, seconds, **_options):
+    async def _send_request(self, client, _method, url, *, body, timeout_seconds, **_options):
         """Deliver a link message in place of `WebClient.send_request`. Either direction may be late or lost."""
         target = next(site for site in self.sites if url.startswith(site.address + "/"))
         source = self.west if target is self.east else self.east
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout_seconds):
                 if source.node is None or source.node.core.replication.client._web is not client:
                     raise WebRequestFailed("the sender has crashed")
                 await self._transmit()
