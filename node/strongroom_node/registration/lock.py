@@ -59,7 +59,7 @@ def _decode_response(response_body: bytes, kind: type[T]) -> T:
     """Decode a response. Raises ConsulRequestFailed if it is not from Consul, such as a proxy's error page."""
     try:
         return msgspec.json.decode(response_body, type=kind)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise ConsulRequestFailed("the response is not a valid Consul response") from error
 
 

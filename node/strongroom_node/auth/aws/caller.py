@@ -107,7 +107,7 @@ def _parse_headers(encoded_headers: Any) -> dict[str, str]:
             decoded_headers = msgspec.json.decode(text, type=_Headers)
         else:
             decoded_headers = msgspec.convert(encoded_headers, _Headers)
-    except (Base64Invalid, msgspec.DecodeError, RecursionError) as error:
+    except (Base64Invalid, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise BadRequest("iam_request_headers must be a JSON object, optionally base64-encoded") from error
     if len(decoded_headers) > HEADERS_MAX:
         raise BadRequest(f"iam_request_headers has more than {HEADERS_MAX} headers")

@@ -98,7 +98,7 @@ async def _fetch_page(base_url: str, path: str, token: str, response_type: type[
     _check_status(response)
     try:
         return msgspec.json.decode(response.body, type=response_type), 'rel="next"' in response.headers.get("link", "")
-    except (msgspec.DecodeError, RecursionError):
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise UpstreamFailed("GitHub returned an unexpected response") from None
 
 

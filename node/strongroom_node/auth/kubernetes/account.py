@@ -111,7 +111,7 @@ def _read_claims(token: str) -> _Claims:
     try:
         header = msgspec.json.decode(decode_base64url(parts[0]), type=_Header)
         claims = msgspec.json.decode(decode_base64url(parts[1]), type=_Claims)
-    except (Base64Invalid, msgspec.DecodeError, RecursionError):
+    except (Base64Invalid, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise PermissionDenied from None
     if header.alg not in ALGORITHMS:
         raise PermissionDenied

@@ -138,5 +138,5 @@ async def service_account_exists(client: KubernetesClient, namespace: str, name:
 def _decode_response(body: bytes, response_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=response_type)
-    except (msgspec.DecodeError, RecursionError):
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise UpstreamFailed("the Kubernetes API returned an unexpected response") from None

@@ -141,5 +141,5 @@ def _decode(response: WebResponse, response_type: type[T]) -> T:
         raise UpstreamFailed(f"Okta returned status {response.status}")
     try:
         return msgspec.json.decode(response.body, type=response_type)
-    except (msgspec.DecodeError, RecursionError):
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise UpstreamFailed("Okta returned an unexpected response") from None

@@ -186,7 +186,7 @@ async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
 def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     try:
         body = msgspec.json.decode(content)
-    except msgspec.DecodeError as error:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise JoinUnavailable(f"status {status}, and the response is not JSON") from error
     data = body.get("data") if isinstance(body, dict) else None
     if status != 200 or not isinstance(data, dict):

@@ -109,7 +109,7 @@ class TransitClient:
         """Decode a 200 response, or raise the error for any other status."""
         try:
             response = msgspec.json.decode(body, type=TransitResponse)
-        except (msgspec.DecodeError, RecursionError):
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             response = None
         if status == 200:
             if response is None:

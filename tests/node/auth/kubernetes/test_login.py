@@ -361,3 +361,8 @@ async def test_login_fails_if_the_config_changes_during_the_token_review(mount, 
     monkeypatch.setattr(login_module, "review_token", change_config)
     with pytest.raises(BadRequest, match="changed during the login"):
         await login(mount, cluster.token())
+
+
+async def test_token_with_invalid_utf8_is_denied(mount):
+    token = "eyJhbGciOiL_In0.e30.c2ln"  # the header is {"alg":"\xff"}
+    await expect_denial(mount, token)

@@ -96,6 +96,11 @@ async def test_malformed_response_counts_as_unavailable(server, body):
     assert await expect_failure(server, SealUnavailable) == "the response is not a valid transit response"
 
 
+async def test_response_with_invalid_utf8_counts_as_unavailable(server):
+    server.add_response("POST", "x", b'{"errors": ["\xff"]}')
+    assert await expect_failure(server, SealUnavailable) == "the response is not a valid transit response"
+
+
 async def test_oversized_response_is_rejected(server):
     server.add_response("POST", "x", b" " * (RESPONSE_BYTES_MAX + 1))
     assert "too large" in await expect_failure(server, SealUnavailable)
