@@ -15,6 +15,7 @@ from types import CodeType, CoroutineType, FrameType
 from typing import Any, Final
 
 from strongroom_node.telemetry.pprof import Profile, Stack, StackFrame
+from strongroom_node.telemetry.thread_frames import get_thread_frames
 
 SAMPLE_INTERVAL_SECONDS: Final = 0.01
 """The sampling period, the same as in Go."""
@@ -26,13 +27,13 @@ _HEAP_TYPES_MAX: Final = 500
 def profile_tasks_and_threads() -> Profile:
     """Profile the stacks of all threads and of all tasks on this event loop."""
     stacks = Counter(_capture_task_stack(task.get_coro()) for task in asyncio.all_tasks())
-    stacks.update(_capture_stack(frame) for frame in _get_thread_frames().values())
+    stacks.update(_capture_stack(frame) for frame in get_thread_frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in stacks.items()})
 
 
 def profile_threads() -> Profile:
     """Profile the stacks of all threads."""
-    stacks = Counter(_capture_stack(frame) for frame in _get_thread_frames().values())
+    stacks = Counter(_capture_stack(frame) for frame in get_thread_frames().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in stacks.items()})
 
 
@@ -59,7 +60,7 @@ def profile_cpu(duration_seconds: float, stop_event: threading.Event) -> Profile
     started_at = time.monotonic_ns()
     own_thread = threading.get_ident()
     while time.monotonic_ns() < started_at + duration_seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
-        for thread, frame in _get_thread_frames().items():
+        for thread, frame in get_thread_frames().items():
             cpu_time = _read_cpu_time(thread)
             cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)
             previous_cpu_times[thread] = cpu_time
@@ -81,10 +82,6 @@ def _read_cpu_time(thread: int) -> int:
         return time.clock_gettime_ns(time.pthread_getcpuclockid(thread))
     except OSError:
         return 0
-
-
-def _get_thread_frames() -> dict[int, FrameType]:
-    return sys._current_frames()  # noqa: SLF001  -- documented, and the only way to inspect other threads
 
 
 def _capture_stack(frame: FrameType | None) -> Stack:

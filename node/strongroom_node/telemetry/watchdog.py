@@ -5,8 +5,6 @@ work to a request.
 """
 
 import asyncio
-import gc
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -18,6 +16,7 @@ from typing import Any, Final
 import structlog
 
 from strongroom_node.sdk.request import Request
+from strongroom_node.telemetry.thread_frames import get_thread_frames
 
 STALL_METRIC: Final = "runtime.loop.stall"
 
@@ -154,13 +153,7 @@ def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[
 
 def _walk_stack(thread_id: int) -> Iterator[FrameType]:
     """Yield a thread's frames, starting with the innermost."""
-    was_enabled = gc.isenabled()
-    gc.disable()  # in Python 3.11, a collection inside this call can deadlock with a thread that starts or ends
-    try:
-        frame = sys._current_frames().get(thread_id)  # noqa: SLF001 -- documented, despite its name
-    finally:
-        if was_enabled:
-            gc.enable()
+    frame = get_thread_frames().get(thread_id)
     while frame is not None:
         yield frame
         frame = frame.f_back
