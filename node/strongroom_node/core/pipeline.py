@@ -143,7 +143,7 @@ class Pipeline:
         return declaration
 
     def _admit(self, request: Request, route: Route | None) -> None:
-        """Reject a request that this namespace never serves, whoever the caller is. Overridden outside of root."""
+        """Reject a request that this namespace never serves to any caller. Overridden outside of root."""
 
     # --- token ---------------------------------------------------------------------------------------
 
