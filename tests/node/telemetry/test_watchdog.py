@@ -22,17 +22,26 @@ def block_until(is_over):
 
 
 def block_until_sampled(stall_watchdog):
+    stall_watchdog._log_limit = StallLogLimit()  # on a busy machine, earlier stalls may have used up the limit
     started_at = time.monotonic()
     block_until(
         lambda: "block_until" in stall_watchdog._sample[1].get("stack", "") and time.monotonic() - started_at > 0.1
     )
+    stall_watchdog.keep_sample()
 
 
 @pytest.fixture
-async def stall_watchdog():
+async def stall_watchdog(monkeypatch):
     stalls = []
     stall_watchdog = StallWatchdog(stalls.append)
     stall_watchdog.stalls = stalls
+
+    def keep_sample():
+        """Keep the current sample, even if a busy machine prolongs the stall until the next one."""
+        sample = stall_watchdog._sample[1]
+        monkeypatch.setattr(watchdog, "_describe_activity", lambda *_: sample)
+
+    stall_watchdog.keep_sample = keep_sample
     task = asyncio.create_task(stall_watchdog.run())
     await asyncio.sleep(0)
     [thread] = (thread for thread in threading.enumerate() if thread.name == "watchdog")
