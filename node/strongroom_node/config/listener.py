@@ -8,7 +8,7 @@ from typing import Any, Final
 from strongroom_node.config import values
 from strongroom_node.config.addresses import AddressInvalid, expand_template, split_address
 from strongroom_node.config.cipher_suites import RETIRED_SUITES, SUPPORTED_SUITES, TLS_13_SUITES
-from strongroom_node.config.decode import collect_readers, decode_block, iter_stanzas, setting
+from strongroom_node.config.decode import collect_readers, decode_block, iter_stanzas, list_secret_fields, setting
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.values import Network
 from strongroom_node.hcl import Block, HCLError, Position, to_plain
@@ -192,7 +192,7 @@ _NESTED_BLOCKS: Final[dict[str, type[Any]]] = {
 }
 _PKI_SIGN_PATH: Final = re.compile(r"[^/\s](\S*[^/\s])?/sign/[^/\s]+")
 _DEFAULT_ADDRESSES: Final = {"tcp": "127.0.0.1:8200", "unix": "/run/vault.sock"}
-_SECRET_SETTINGS: Final = frozenset({"tls_acme_eab_mac_key"})
+_SECRET_SETTINGS: Final = list_secret_fields(ListenerConfig)
 
 
 def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
