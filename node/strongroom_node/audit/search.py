@@ -15,6 +15,7 @@ import msgspec
 from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.files import open_subdirectory
 
 SCAN_BYTES_MAX: Final = 64 << 20
@@ -208,7 +209,7 @@ def _select_lines(block: bytes, needles: set[bytes]) -> list[tuple[int, bytes]]:
 def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
     try:
         return _DECODER.decode(line.removeprefix(prefix))
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except JSON_ERRORS:
         return None
 
 

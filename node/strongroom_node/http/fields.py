@@ -21,6 +21,7 @@ from strongroom_node.http.json_limits import (
 from strongroom_node.http.settings import JSONLimits
 from strongroom_node.http.wire.body import BODY_TOO_LARGE
 from strongroom_node.sdk.parsing.byte_count import count
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import is_object
 
 FORM_BYTES_MAX: Final = 1 << 20
@@ -112,7 +113,7 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
                 raise WireError(400, _NOT_AN_OBJECT)
     try:
         value = decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+    except JSON_ERRORS as error:
         raise WireError(400, _JSON_ERROR_PREFIX + _describe_error(error)) from None
     if value is None:
         return {}

@@ -18,6 +18,7 @@ from strongroom_node.sdk.cloud.aws.client import build_endpoint_url
 from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host, is_sts
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 SERVER_ID_HEADER: Final = "x-vault-aws-iam-server-id"
 DEFAULT_STS_URL: Final = "https://sts.amazonaws.com"
@@ -107,7 +108,7 @@ def _parse_headers(encoded_headers: Any) -> dict[str, str]:
             decoded_headers = msgspec.json.decode(text, type=_Headers)
         else:
             decoded_headers = msgspec.convert(encoded_headers, _Headers)
-    except (Base64Invalid, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+    except (Base64Invalid, *JSON_ERRORS) as error:
         raise BadRequest("iam_request_headers must be a JSON object, optionally base64-encoded") from error
     if len(decoded_headers) > HEADERS_MAX:
         raise BadRequest(f"iam_request_headers has more than {HEADERS_MAX} headers")

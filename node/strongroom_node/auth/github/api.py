@@ -12,6 +12,7 @@ import msgspec
 from strongroom_node.auth.github.engine import is_valid_map_key
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable, UpstreamFailed
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 T = TypeVar("T")
 
@@ -98,7 +99,7 @@ async def _fetch_page(base_url: str, path: str, token: str, response_type: type[
     _check_status(response)
     try:
         return msgspec.json.decode(response.body, type=response_type), 'rel="next"' in response.headers.get("link", "")
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except JSON_ERRORS:
         raise UpstreamFailed("GitHub returned an unexpected response") from None
 
 

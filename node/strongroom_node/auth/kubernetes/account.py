@@ -18,6 +18,7 @@ from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.globs import matches_any
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 TOKEN_CHARACTERS_MAX: Final = 1 << 14
 """Maximum length of a token: several times that of a token with long names and many audiences."""
@@ -111,7 +112,7 @@ def _read_claims(token: str) -> _Claims:
     try:
         header = msgspec.json.decode(decode_base64url(parts[0]), type=_Header)
         claims = msgspec.json.decode(decode_base64url(parts[1]), type=_Claims)
-    except (Base64Invalid, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except (Base64Invalid, *JSON_ERRORS):
         raise PermissionDenied from None
     if header.alg not in ALGORITHMS:
         raise PermissionDenied

@@ -11,6 +11,7 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 T = TypeVar("T")
 _CALLER_TOKEN_SOURCE: Final = "the login JWT"
@@ -138,5 +139,5 @@ async def service_account_exists(client: KubernetesClient, namespace: str, name:
 def _decode_response(body: bytes, response_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=response_type)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except JSON_ERRORS:
         raise UpstreamFailed("the Kubernetes API returned an unexpected response") from None

@@ -18,6 +18,7 @@ from strongroom_node.sdk.api import (
     WebRequestFailed,
     WebResponse,
 )
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 T = TypeVar("T")
 
@@ -141,5 +142,5 @@ def _decode(response: WebResponse, response_type: type[T]) -> T:
         raise UpstreamFailed(f"Okta returned status {response.status}")
     try:
         return msgspec.json.decode(response.body, type=response_type)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except JSON_ERRORS:
         raise UpstreamFailed("Okta returned an unexpected response") from None

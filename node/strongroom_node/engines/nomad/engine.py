@@ -23,6 +23,7 @@ from strongroom_node.sdk.api import (
     parse_base_url,
 )
 from strongroom_node.sdk.crypto.certificates import load_certificate
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 T = TypeVar("T")
 
@@ -124,7 +125,7 @@ def decode_response(response: WebResponse, response_type: type[T]) -> T:
     """Decode the body of a successful response. Raises SystemUnreachable if invalid: the outcome is unknown."""
     try:
         return msgspec.json.decode(response.body, type=response_type)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except JSON_ERRORS:
         raise SystemUnreachable("the response is not from Nomad's ACL API; check config/access") from None
 
 

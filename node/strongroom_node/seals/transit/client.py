@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
@@ -109,7 +110,7 @@ class TransitClient:
         """Decode a 200 response, or raise the error for any other status."""
         try:
             response = msgspec.json.decode(body, type=TransitResponse)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except JSON_ERRORS:
             response = None
         if status == 200:
             if response is None:
