@@ -71,8 +71,9 @@ def encode_signed(body: bytes, algorithm: bytes, signature: bytes) -> bytes:
 
 
 def encode_integer(number: int) -> bytes:
-    """Encode an INTEGER."""
-    return encode_element(INTEGER, number.to_bytes(number.bit_length() // 8 + 1, signed=True))
+    """Encode an INTEGER in the fewest bytes of two's complement (X.690, section 8.3.2)."""
+    value_bits = (~number if number < 0 else number).bit_length()
+    return encode_element(INTEGER, number.to_bytes(value_bits // 8 + 1, signed=True))
 
 
 def encode_bit_string(content: bytes) -> bytes:
