@@ -68,6 +68,8 @@ class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The latest expiry of its certificates; 0 if it has none, or if an earlier release wrote the record."""
     revoked_at: int = msgspec.field(name="revoked", default=0)
     """When an operator revoked the account; 0 if it is not revoked."""
+    assumed_not_after: int = 0
+    """The expiry that tidy assumes if `last_not_after` is 0. Unlike that field, it is no evidence of a certificate."""
 
 
 class ExternalAccountBinding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -166,17 +168,18 @@ def delete_expired_accounts(
 ) -> tuple[list[str], int]:
     """Delete one page of accounts whose last certificate expired more than `safety_buffer` seconds ago.
 
-    Returns the account IDs scanned and the number deleted. If an account's `last_not_after` is 0, it is set to
-    `now` plus `max_ttl`, the maximum certificate TTL.
+    Returns the account IDs scanned and the number deleted. An account without a recorded expiry may have a certificate
+    from an earlier release, so its `assumed_not_after` is set to `now` plus `max_ttl`, the maximum certificate TTL.
     """
     account_ids, removed = tx.walk(ACCOUNTS.prefix.rstrip("/"), after, ACCOUNTS_PER_TRANSACTION_MAX), 0
     for account_id in account_ids:
         account = ACCOUNTS.get(tx, account_id)
         if account is None:
             continue
-        if not account.last_not_after:
-            ACCOUNTS.put(tx, account_id, account, msgspec.structs.replace(account, last_not_after=now + max_ttl))
-        elif account.last_not_after + safety_buffer < now:
+        not_after = max(account.last_not_after, account.assumed_not_after)
+        if not not_after:
+            ACCOUNTS.put(tx, account_id, account, msgspec.structs.replace(account, assumed_not_after=now + max_ttl))
+        elif not_after + safety_buffer < now:
             tx.delete(build_thumbprint_index_key(account.thumbprint, account.directory))
             ACCOUNTS.put(tx, account_id, account, None)
             removed += 1

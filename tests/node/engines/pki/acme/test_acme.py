@@ -375,6 +375,27 @@ async def test_accounts_and_authorizations_without_eab_are_limited_by_quotas(acm
     assert (await third.order("a.test"))[0] == 201
 
 
+async def test_tidy_does_not_move_an_account_without_a_certificate_to_the_renewal_quota(acme, monkeypatch):
+    for name, quota in list(quotas.QUOTAS.items()):
+        monkeypatch.setitem(quotas.QUOTAS, name, quota._replace(limit=1))
+    established, unused = Client(acme, BASE), Client(acme, BASE)
+    await established.register()
+    await obtain_certificate(established, "a.test")
+    await unused.register()
+    await acme.request("update", "tidy", {"tidy_acme": True})
+    assert (await unused.order("b.test"))[0] == 201
+    assert (await established.order("a.test"))[0] == 201
+
+
+async def test_first_certificate_releases_the_account_quota_after_a_tidy(acme, monkeypatch):
+    monkeypatch.setitem(quotas.QUOTAS, quotas.NEW_ACCOUNTS, quotas.QUOTAS[quotas.NEW_ACCOUNTS]._replace(limit=1))
+    first = Client(acme, BASE)
+    await first.register()
+    await acme.request("update", "tidy", {"tidy_acme": True})
+    await obtain_certificate(first, "a.test")
+    assert (await Client(acme, BASE).register())[0] == 201
+
+
 async def test_challenge_ip_ranges_restrict_validation(acme, client):
     for permitted, excluded, status in (
         (["192.0.2.0/24"], [], "invalid"),
