@@ -8,9 +8,17 @@ import pytest
 import trustme
 from support.servers.server import free_port
 
-from strongroom_cluster.network.join import JoinCandidate
+from strongroom_cluster.network.join import (
+    CHALLENGE_TTL_SECONDS,
+    NEW_CHALLENGE_ADVICE,
+    JoinCandidate,
+    JoinChallenger,
+    JoinRejected,
+    solve_challenge,
+)
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_storage.crypto.secret import SecretBytes
 
 RESTORING = "status 503 a snapshot is being restored; retry when the restore has completed"
 STALE_CHALLENGE = "status 400 the challenge has expired or was not issued by this node: request a new one"
@@ -43,6 +51,37 @@ async def test_join_is_retried_if_a_completed_restore_invalidated_the_challenge(
 async def test_join_retries_are_limited_and_report_the_last_rejection(reasons):
     with pytest.raises(JoinUnavailable, match=reasons[-1]):
         await ScriptedClient(*reasons).join()
+
+
+def test_new_challenge_advice_keeps_the_wording_of_release_0_4():
+    """Members of that release send only this text, so rewording it would disable the retry during an upgrade."""
+    assert NEW_CHALLENGE_ADVICE == "request a new one"
+
+
+def provoke_rejection(cause: str) -> str:
+    """Return a real member's rejection, as the client reports it."""
+    key = SecretBytes(bytes(32))
+    candidate = JoinCandidate("two", "127.0.0.1:8201")
+    challenger = JoinChallenger(key)
+    challenge = challenger.issue_challenge(candidate.node_id, 0.0)
+    proof = bytes(32) if cause == "wrong proof" else solve_challenge(key, challenge, candidate)
+    if cause == "used":
+        challenger.verify_proof(challenge, proof, candidate, 0.0)
+    if cause == "restored":
+        challenger = JoinChallenger(key)
+    with pytest.raises(JoinRejected) as raised:
+        challenger.verify_proof(challenge, proof, candidate, CHALLENGE_TTL_SECONDS if cause == "expired" else 0.0)
+    return f"status 400 {raised.value}"
+
+
+@pytest.mark.parametrize("cause", ["expired", "used", "restored"])
+async def test_join_is_retried_after_each_rejection_that_a_new_challenge_resolves(cause):
+    assert await ScriptedClient(RESTORING, provoke_rejection(cause)).join() == "grant"
+
+
+async def test_wrong_proof_gets_no_additional_retry():
+    with pytest.raises(JoinUnavailable, match="different seal"):
+        await ScriptedClient(RESTORING, provoke_rejection("wrong proof")).join()
 
 
 async def expect_join_error(port: int, ca: trustme.CA) -> str:
