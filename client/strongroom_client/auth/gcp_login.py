@@ -103,7 +103,7 @@ def _sign_jwt(access_token: str, account: str, claims: Mapping[str, object]) -> 
         if response.status == 200:
             return str(document["signedJwt"])
         reason = " ".join(str(document["error"]["message"]).split())[:REASON_CHARACTERS_MAX]
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, TypeError, RecursionError):
         reason = "unexpected response"
     raise CredentialsUnavailable(f"unable to sign a JWT for {account} (status {response.status}): {reason}")
 

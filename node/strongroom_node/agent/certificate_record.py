@@ -17,6 +17,7 @@ from strongroom_node.agent.atomic_file import build_hidden_path, read_regular_fi
 from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.template import PEMBundle, Result
 from strongroom_node.agent.template.certificates import find_private_key
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 
 class CertificateNotReusable(Exception):
@@ -84,7 +85,7 @@ def _read_record(destination: str) -> _Record:
         record = msgspec.json.decode(contents, type=_Record)
     except OSError as error:
         raise CertificateNotReusable(f"cannot read the certificate record: {describe_error(error)}") from None
-    except msgspec.DecodeError:
+    except JSON_ERRORS:
         raise CertificateNotReusable(f"{path} is corrupt") from None
     # A forged record could make the agent copy any private key that it can read, or install another CA.
     if status.st_uid != os.geteuid():

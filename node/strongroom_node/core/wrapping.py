@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
@@ -305,7 +306,7 @@ class ResponseWrapper:
             s = int.from_bytes(raw_signature[_COORDINATE_BYTES:], "big")
             key.public_key().verify(encode_dss_signature(r, s), message.encode(), ec.ECDSA(hashes.SHA512()))
             claims = msgspec.json.decode(_decode_base64url(body), type=dict)
-        except (ValueError, InvalidSignature, msgspec.MsgspecError):
+        except (*JSON_ERRORS, ValueError, InvalidSignature):
             return token
         return str(claims["jti"]) if claims.get("type") == "wrapping" and isinstance(claims.get("jti"), str) else token
 

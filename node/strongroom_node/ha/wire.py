@@ -12,6 +12,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_cluster.forwarding.frames import PAYLOAD_BYTES_MAX
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import WRITES, Call, DeferredBody, Operation, Request, is_object
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -89,7 +90,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
             fields = {}
         elif fields is None:
             fields = msgspec.json.decode(wire_request.body, type=dict[str, Any])
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+    except JSON_ERRORS as error:
         raise WireInvalid("a forwarded request is malformed") from error
     request = Request(*msgspec.structs.astuple(wire_request))
     request.data, request.headers = fields, CIMultiDictProxy(CIMultiDict(wire_request.headers))

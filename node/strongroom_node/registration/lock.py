@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from strongroom_node.registration.agent import ConsulAgent, ConsulRequestFailed
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 SESSION_TTL_SECONDS: Final = 15.0
 """The default session TTL, as in Vault. Consul's minimum is `SESSION_TTL_SECONDS_MIN`."""
@@ -59,7 +60,7 @@ def _decode_response(response_body: bytes, kind: type[T]) -> T:
     """Decode a response. Raises ConsulRequestFailed if it is not from Consul, such as a proxy's error page."""
     try:
         return msgspec.json.decode(response_body, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except JSON_ERRORS as error:
         raise ConsulRequestFailed("the response is not a valid Consul response") from error
 
 

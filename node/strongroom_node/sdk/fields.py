@@ -12,6 +12,7 @@ from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.spelling import fold_name
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.parsing.sizes import parse_size
 
 LENGTH_MAX: Final = 1 << 20
@@ -418,7 +419,7 @@ def _describe_type(value: Any) -> str:
 def _decode_json(text: str) -> Any:
     try:
         return msgspec.json.decode(text)  # `json` would accept lone surrogates, which no response can encode
-    except (msgspec.DecodeError, RecursionError) as error:
+    except JSON_ERRORS as error:
         raise FieldInvalid("not a JSON object") from error
 
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid
 from strongroom_cluster.shipping.session import KeyAgreement, LinkSession
 from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse, create_tls_context
 from strongroom_node.sites.context import SiteContext, run_in_thread_if_large
 from strongroom_node.sites.messages import (
@@ -186,6 +187,6 @@ def _read_reason(response: WebResponse) -> str:
     """Return the error text of a response. It is not authenticated, so it is only ever displayed."""
     try:
         reason = "; ".join(msgspec.json.decode(response.body[: 16 << 10], type=_ErrorBody).errors)
-    except (msgspec.DecodeError, UnicodeError):
+    except JSON_ERRORS:
         reason = ""
     return reason[:_REASON_CHARACTERS_MAX] if reason and reason.isprintable() else f"HTTP status {response.status}"

@@ -19,6 +19,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_storage.transaction import Transaction
@@ -110,7 +111,7 @@ def verify_identity_document(engine: AWSAuthEngine, fields: dict[str, Any]) -> I
             for certificate in _load_trusted_certificates(engine, DETACHED_SIGNATURE)
         ):
             return msgspec.json.decode(content, type=IdentityDocument)
-    except (ValueError, msgspec.DecodeError, IndexError) as error:
+    except (*JSON_ERRORS, ValueError, IndexError) as error:
         raise PermissionDenied("failed to verify the signature of the instance identity document") from error
     raise PermissionDenied("failed to verify the signature of the instance identity document")
 

@@ -13,6 +13,7 @@ from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text, coerce_fields
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -45,7 +46,7 @@ class _JWKSPairs(Field):
             self.check_size(decoded)
             items = decoded if isinstance(decoded, list | tuple) else [decoded]
             return msgspec.convert([Map().coerce(item) for item in items], list[_JWKSPair])
-        except (msgspec.DecodeError, RecursionError) as error:
+        except JSON_ERRORS as error:
             raise FieldInvalid(f"expected a list of maps with jwks_url and jwks_ca_pem: {error}") from None
 
 

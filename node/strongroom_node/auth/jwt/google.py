@@ -20,6 +20,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebRequestFailed
 
@@ -101,7 +102,7 @@ def sign_assertion(settings: GoogleSettings, now: float) -> tuple[str, str]:
         gcp.validate_key(key)
         subject, url = settings.gsuite_admin_impersonate, key_file.token_uri
         return url, gcp.sign_assertion(key, _SCOPES, now, subject=subject, audience=url)
-    except (OSError, ValueError, RecursionError, msgspec.DecodeError, BadRequest):
+    except (*JSON_ERRORS, OSError, ValueError, BadRequest):
         # One message for every cause, so that it reveals nothing about the node's files.
         raise ValueError("gsuite_service_account is neither a service account's JSON key nor the path of one") from None
 

@@ -80,7 +80,7 @@ class _Subscriber:
                     if event.message_finished:
                         yield message
                         # A server that sent no position, such as Vault, cannot resume.
-                        self.position = self.position and json.loads(message)["id"]
+                        self.position = self.position and _parse_event_id(message)
                         message = ""
                 elif isinstance(event, websocket_events.Ping):
                     self.position = self.position and event.payload.decode(errors="replace")
@@ -91,6 +91,13 @@ class _Subscriber:
                     if event.code in _FINAL_CLOSE_CODES:
                         raise CommandFailed(f"The subscription has ended: {reason}")
                     raise _SubscriptionInterrupted(reason)
+
+
+def _parse_event_id(message: str) -> str:
+    try:
+        return str(json.loads(message)["id"])
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise CommandFailed("The subscription has ended: the server sent an invalid event") from error
 
 
 def _send_control_frame(sock: socket.socket, websocket: Connection, event: websocket_events.Event) -> None:

@@ -98,7 +98,7 @@ def _send_request(
         raise CommandFailed(f"{_ERROR_PREFIX}: {error}") from error
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise CommandFailed(f"{_ERROR_PREFIX}: the server's response is invalid") from error
 
 

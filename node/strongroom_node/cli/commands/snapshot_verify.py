@@ -57,7 +57,7 @@ def _verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) 
     except ClientError as error:
         hint = "To verify without a server, use -config or -unseal-keys."
         raise CommandFailed(f"Error verifying the snapshot: {error}\n\n{hint}") from error
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise CommandFailed("Error verifying the snapshot: the server's response is invalid") from error
     return verdict
 

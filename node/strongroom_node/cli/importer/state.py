@@ -14,6 +14,7 @@ import msgspec
 from strongroom_client.common.files import write_atomically
 from strongroom_node.cli.importer.decision import Baseline
 from strongroom_node.cli.importer.servers import ImportFailed
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 _FORMAT_VERSION: Final = 1
 _FINGERPRINT_BYTES: Final = 16
@@ -116,7 +117,7 @@ class ImportState:
             self._check_header(msgspec.json.decode(header_line, type=dict[str, Any]))
             for line in lines:
                 self._apply(*_decode_line(line))
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except JSON_ERRORS:
             raise ImportFailed(f"{self._path} is corrupt or not a state file; choose another with -state") from None
         return length
 

@@ -9,6 +9,7 @@ import msgspec
 from strongroom_node.engines.aws.engine import ROLES, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, KeyValue, StringList, Text, Unsupported
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
@@ -81,7 +82,7 @@ def compact_policy(document: str) -> str:
         if not isinstance(msgspec.json.decode(document), dict):
             raise BadRequest("cannot parse policy document: it is not a JSON object")
         return msgspec.json.format(document, indent=-1)
-    except (ValueError, msgspec.DecodeError, RecursionError) as error:
+    except (*JSON_ERRORS, ValueError) as error:
         raise BadRequest(
             f"cannot parse policy document: it is not valid JSON{_describe_error_line(document)}"
         ) from error

@@ -9,6 +9,7 @@ from strongroom_node.sdk.cloud.azure.client import quote_resource_id
 from strongroom_node.sdk.cloud.azure.mount import ID_CHARACTERS_MAX
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Name, StringList, Text
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
@@ -93,7 +94,7 @@ def _parse_list(text: str, item_type: type[T], noun: str) -> tuple[T, ...]:
         return tuple(
             msgspec.convert({key.lower(): value for key, value in item.items() if value}, item_type) for item in items
         )
-    except (msgspec.MsgspecError, RecursionError) as error:
+    except JSON_ERRORS as error:
         raise BadRequest(f"error parsing Azure {noun}: {error}") from None
 
 

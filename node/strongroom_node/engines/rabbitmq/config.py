@@ -18,6 +18,7 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.fields import Bool, Duration, Text
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -113,7 +114,7 @@ def _decode_json_field(request: Request, name: str, kind: type[dict[str, T]]) ->
     text = request.get(name, "")
     try:
         return msgspec.json.decode(text, type=kind) if text else {}
-    except (msgspec.DecodeError, RecursionError) as error:
+    except JSON_ERRORS as error:
         raise BadRequest(f"failed to unmarshal {name}: {error}") from None
 
 

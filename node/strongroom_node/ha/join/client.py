@@ -29,6 +29,7 @@ from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.concurrency.loading import load
 from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.shares import SharePlan
 
@@ -130,7 +131,7 @@ async def request_seal_status(target: JoinTarget) -> dict[str, Any]:
     """Return the body of a node's `sys/seal-status`. Raises JoinUnavailable."""
     status, content = await _send_request(target, target.api_address, "sys/seal-status", None)
     if status == 200:
-        with suppress(msgspec.DecodeError):
+        with suppress(*JSON_ERRORS):
             return msgspec.json.decode(content, type=dict[str, Any])
     raise JoinUnavailable(f"status {status}, and the response is not a seal status")
 
@@ -186,7 +187,7 @@ async def _read_body(reply: "aiohttp.ClientResponse") -> bytes:
 def _parse_response(status: int, content: bytes) -> dict[str, Any]:
     try:
         body = msgspec.json.decode(content)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except JSON_ERRORS as error:
         raise JoinUnavailable(f"status {status}, and the response is not JSON") from error
     data = body.get("data") if isinstance(body, dict) else None
     if status != 200 or not isinstance(data, dict):

@@ -29,6 +29,7 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.response import WebDisconnected
 
 T = TypeVar("T")
@@ -314,7 +315,7 @@ class RESTClient:
         service = self._describe_service(url)
         try:
             return msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except JSON_ERRORS:
             # Not a CloudError: the call may have taken effect.
             raise SystemUnreachable(f"{service} responded to the call to {operation} without a JSON object") from None
 

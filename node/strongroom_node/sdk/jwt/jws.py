@@ -16,6 +16,7 @@ from joserfc.jws import JWSRegistry
 
 from strongroom_node.sdk.crypto.certificates import read_public_key
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 if TYPE_CHECKING:
     from joserfc._rfc7515.model import JWSAlgModel  # the library has no public name for this type
@@ -75,7 +76,7 @@ class SignedToken:
         """Return the claims without verifying the signature, for example to find the key. Raises BadRequest."""
         try:
             return msgspec.json.decode(self._compact_jws.payload, type=dict[str, Any])
-        except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        except JSON_ERRORS:
             raise BadRequest("error validating token: its claims are not a JSON object") from None
 
     def has_known_key_id(self, keys: Iterable[Key]) -> bool:

@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebRequestFailed, send_request
 
 _OK: Final = 200
@@ -41,7 +42,7 @@ def _format_error_code(body: bytes) -> str:
     """Return the provider's error code as a message suffix, or "". No other part of its response is echoed."""
     try:
         code = msgspec.json.decode(body, type=dict[str, Any]).get("error")
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except JSON_ERRORS:
         return ""
     if isinstance(code, dict):  # Microsoft Graph has a `code`, Google's APIs a `status`
         code = code.get("status") or code.get("code")

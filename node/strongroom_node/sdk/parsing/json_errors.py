@@ -4,5 +4,5 @@ from typing import Final
 
 import msgspec
 
-JSON_ERRORS: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""Catch all of these for external JSON: msgspec raises no DecodeError for invalid UTF-8 or for deep nesting."""
+JSON_ERRORS: Final = (msgspec.DecodeError, UnicodeError, RecursionError)
+"""Catch all of these for external JSON: msgspec raises no DecodeError for invalid Unicode or for deep nesting."""

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 
 class WebRequestFailed(Exception):
@@ -34,7 +35,7 @@ class WebResponse:
         """Decode the body as JSON. Raises WebRequestFailed."""
         try:
             return msgspec.json.decode(self.body)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except JSON_ERRORS:
             raise WebRequestFailed("the response is not JSON") from None
 
 

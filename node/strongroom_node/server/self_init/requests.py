@@ -17,6 +17,7 @@ from strongroom_node.http.errors import map_error_to_status
 from strongroom_node.http.response import encode_response
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import LISTS, WRITES, Operation, Request
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_storage.crypto.entropy import random_uuid
@@ -75,7 +76,7 @@ async def send_request(core: Core, fields: Mapping[str, Any]) -> dict[str, Any]:
         raise RequestFailed(f"status {encoded.status}")
     try:
         return msgspec.json.decode(encoded.body, type=dict[str, Any])
-    except msgspec.DecodeError:
+    except JSON_ERRORS:
         return {}  # no body, or one such as a PEM file
 
 

@@ -9,6 +9,7 @@ import msgspec
 
 from strongroom_node.core.components import Components
 from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.errors import WriteFenced
 
 LOAD_TIMEOUT_SECONDS: Final = 5.0
@@ -50,7 +51,7 @@ def parse_document(data: bytes) -> tuple[dict[str, dict[str, Any]], dict[str, di
                 operation["parameters"] = list(operation.get("parameters") or ())
             if _may_have_side_effects(url, item):
                 item["x-strongroom-side-effects"] = True
-    except (msgspec.MsgspecError, LookupError, TypeError, AttributeError):
+    except (*JSON_ERRORS, LookupError, TypeError, AttributeError):
         return {}, {}
     return items, schemas
 

@@ -80,6 +80,11 @@ async def expect_denial(mount, proof, message, **overrides):
         await login(mount, proof, **overrides)
 
 
+@pytest.mark.parametrize("sign", [sign_pkcs7, sign_detached])
+async def test_deeply_nested_identity_document_is_denied(ec2, sign):
+    await expect_denial(ec2, sign(b'{"unknown": ' + b"[" * 15_000), "failed to verify")
+
+
 async def test_reauthentication_requires_the_nonce_of_the_first_login(ec2, instance):
     first = await login(ec2, sign_pkcs7(build_document(instance)))
     assert (first.token.policies, first.display_name) == (("a", "b"), instance)

@@ -7,6 +7,7 @@ import msgspec
 
 from strongroom_node.engines.database.plugins.mongodb_url import DEFAULT_DATABASE
 from strongroom_node.engines.database.plugins.port import StatementRejected
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 
 class RoleGrant(msgspec.Struct, frozen=True):
@@ -38,7 +39,7 @@ def parse_user_statement(texts: Sequence[str]) -> UserStatement:
         return UserStatement()
     try:
         return msgspec.convert(_lower_keys(msgspec.json.decode(texts[0])), UserStatement)
-    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+    except JSON_ERRORS as error:
         example = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
         raise StatementRejected(f"the statement must be JSON such as {example}: {str(error)[:200]}") from None
 

@@ -15,6 +15,7 @@ from strongroom_node.engines.database.plugins.connection_url import CHARACTERS_M
 from strongroom_node.engines.database.plugins.port import ConnectionURL, DatabaseAddress
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 DEFAULT_DATABASE: Final = "admin"
 DEFAULT_PORT: Final = 27017
@@ -118,7 +119,7 @@ def parse_write_concern(text: str) -> tuple[tuple[str, str], ...]:
     try:
         fields = msgspec.json.decode(text, type=dict[str, bool | int | str])
         concern = msgspec.convert({name.lower(): value for name, value in fields.items()}, _WriteConcern)
-    except (msgspec.DecodeError, UnicodeError) as error:
+    except JSON_ERRORS as error:
         raise BadRequest(f"error unmarshalling write_concern: {str(error)[:200]}") from None
     if not (0 <= concern.w <= HOSTS_MAX and 0 <= concern.wtimeout < 1 << 31):
         raise BadRequest("w or wtimeout in write_concern is out of range")

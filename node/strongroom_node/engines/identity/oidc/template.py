@@ -10,6 +10,7 @@ import msgspec
 from strongroom_node.policy.template import IdentityContext, render_template
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 TEMPLATE_CHARACTERS_MAX: Final = 16 << 10
 
@@ -62,7 +63,7 @@ def render_claims(template: str, identity: IdentityContext, now: int) -> dict[st
     )
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except JSON_ERRORS:
         raise BadRequest("error parsing template JSON: the rendered template is not a JSON object") from None
 
 

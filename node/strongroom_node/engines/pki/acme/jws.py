@@ -10,6 +10,7 @@ from joserfc.jws import JWSRegistry
 
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "EdDSA", "RS256", "PS256")
 KEY_BYTES_MAX: Final = 4096
@@ -51,7 +52,7 @@ def parse_jws(fields: dict[str, Any]) -> UnverifiedJWS:
 def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
     try:
         return msgspec.json.decode(raw, type=dict[str, Any])
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except JSON_ERRORS:
         raise ACMEProblem("malformed", f"{name} is not a JSON object") from None
 
 

@@ -7,6 +7,7 @@ from cryptography import x509
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, FieldInvalid, StringList
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 NOTICE_CHARACTERS_MAX: Final = 200
 """The limit on DisplayText in RFC 5280, section 4.2.1.4."""
@@ -33,7 +34,7 @@ class PolicyListField(Field):
                 value = msgspec.json.decode(value)
             if isinstance(value, list):
                 value = [_encode_policy(item) if isinstance(item, dict) else item for item in value]
-        except (msgspec.MsgspecError, RecursionError) as error:
+        except JSON_ERRORS as error:
             raise FieldInvalid(f"expected OIDs, or objects with oid, notice and cps: {error}") from None
         return _LIST.coerce(value)
 
@@ -59,7 +60,7 @@ def parse_policy(text: str) -> x509.PolicyInformation:
         return x509.PolicyInformation(parse_oid(text), None)
     try:
         policy = msgspec.json.decode(text, type=CertificatePolicy)
-    except msgspec.MsgspecError as error:
+    except JSON_ERRORS as error:
         raise BadRequest(f"policy_identifiers: {error}") from None
     if len(policy.notice) > NOTICE_CHARACTERS_MAX:
         raise BadRequest(f"policy_identifiers: a notice can have at most {NOTICE_CHARACTERS_MAX} characters")

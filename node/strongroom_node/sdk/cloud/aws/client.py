@@ -18,6 +18,7 @@ from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
 
 _API_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
@@ -148,7 +149,7 @@ class AWS:
             raise AWSUnavailable(f"AWS is unreachable: {error}") from error
         try:
             document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except JSON_ERRORS:
             raise AWSUnavailable(f"AWS returned a non-JSON response to {action}", status=response.status) from None
         if response.status == 200:
             return document

@@ -26,6 +26,7 @@ from strongroom_node.sdk.cloud.tokens import AccessToken, TokenCache
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebResponse
 
 T = TypeVar("T")
@@ -100,7 +101,7 @@ def _parse_key_fields(text: str) -> dict[str, Any]:
         raise BadRequest(f"invalid credentials: the key file must not exceed {KEY_FILE_CHARACTERS_MAX} characters")
     try:
         fields = msgspec.json.decode(text.removeprefix("\ufeff"), type=dict[str, Any])
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except JSON_ERRORS:
         raise BadRequest(f"invalid credentials: {_describe_syntax_error(text)}") from None
     if fields.get("type", "service_account") != "service_account":
         raise BadRequest(
