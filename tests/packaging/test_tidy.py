@@ -30,6 +30,11 @@ VAGUE_CLASS_NAMES = {"Place", "Wish", "Asked", "Answer"}
 PACKAGE_MODULES_MAX = 25
 FLAT_PACKAGES = {"node/strongroom_node/cli/commands", "tests/node/cli", "tests/compat", "tests/interop"}
 """Plain lists, with one file for each command or each third-party program."""
+NARROW_JSON_HANDLERS = {
+    "node/strongroom_node/audit/devices/http.py",  # decodes text into a type of fixed depth
+    "node/strongroom_node/audit/spool.py",  # decodes a header that the node wrote itself
+    "node/strongroom_node/sdk/kubernetes/documents.py",  # falls back to YAML; its caller handles deep nesting
+}
 UNTESTED = Path(__file__).with_name("untested.txt")
 
 
@@ -127,6 +132,20 @@ def test_no_module_imports_pickle() -> None:
             if any(name.split(".")[0] in forbidden for name in names):
                 violations.append(f"{shown(path)}:{node.lineno}")
     assert not violations
+
+
+def test_handlers_of_malformed_json_use_json_errors() -> None:
+    """msgspec raises no DecodeError for invalid UTF-8 or deep nesting. Only direct calls in a `try` are checked."""
+    violations = {
+        shown(path)
+        for _, path in modules()
+        if "msgspec.json.decode(" in (source := path.read_text())
+        for node in ast.walk(ast.parse(source))
+        if isinstance(node, ast.Try) and any("msgspec.json.decode(" in ast.unparse(line) for line in node.body)
+        for handler in node.handlers
+        if handler.type and re.search(r"msgspec\.(Decode|Msgspec)Error", ast.unparse(handler.type))
+    }
+    assert not violations - NARROW_JSON_HANDLERS
 
 
 def test_every_package_is_typed() -> None:
