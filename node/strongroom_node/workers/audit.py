@@ -4,11 +4,14 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
+import structlog
 from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_node.audit.writer import RecordLost
 from strongroom_storage.write_future import WriteFuture
+
+_log = structlog.get_logger("audit")
 
 MESSAGE_BYTES: Final = 4 << 20
 """Maximum bytes of records per message. The records of a few large requests could otherwise exceed its size limit."""
@@ -46,6 +49,9 @@ class AuditForwarder:
                     await self._send(msgpack.encode(part))
             except (RecordLost, ClusterError) as error:
                 future.fail(RecordLost(str(error)))
+            except Exception as error:  # noqa: BLE001  -- if this task ended, every request would wait forever
+                _log.exception("cannot forward audit records")
+                future.fail(RecordLost(f"unexpected {type(error).__name__}"))
             else:
                 future.resolve(0)
         self._send_task = None

@@ -1,5 +1,7 @@
 """Forwarding of audit records from a worker to the core process."""
 
+import asyncio
+
 import pytest
 from msgspec import msgpack
 
@@ -45,3 +47,20 @@ async def test_record_is_not_acknowledged_by_the_message_that_was_already_in_fli
     await forwarder.record([("a", b"{}")])
     with pytest.raises(RecordLost):
         await later[0]
+
+
+async def test_unexpected_exception_fails_its_batch_and_later_records_are_still_sent() -> None:
+    later = []
+
+    async def send(_message: bytes) -> None:
+        if not later:
+            later.append(forwarder.record([("b", b"{}")]))
+            raise ValueError("hunter2")
+
+    forwarder = AuditForwarder(send)
+    async with asyncio.timeout(5):
+        with pytest.raises(RecordLost, match="ValueError") as raised:
+            await forwarder.record([("a", b"{}")])
+        await later[0]
+        await forwarder.record([("c", b"{}")])
+    assert "hunter2" not in str(raised.value)
