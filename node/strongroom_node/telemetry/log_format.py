@@ -57,7 +57,7 @@ def format_json_line(entry: LogMessage) -> str:
     if entry.name:
         line["@module"] = entry.name
     for key, value in entry.fields.items():
-        line[key if not key.startswith("@") else f"_{key[1:]}"] = _convert_to_json_value(value)
+        line[key if not key.startswith("@") else f"_{key[1:]}"] = sanitize_field(value)
     return json.dumps(line, separators=(",", ":"), sort_keys=True) + "\n"
 
 
@@ -106,7 +106,8 @@ def _format_value(value: Any) -> str:
     return text if _UNQUOTED_VALUE.match(text) else json.dumps(text)
 
 
-def _convert_to_json_value(value: Any) -> Any:
+def sanitize_field(value: Any) -> Any:
+    """Convert a field's value to a JSON scalar that is safe to log."""
     if value is None or isinstance(value, bool | int):
         return value
     if isinstance(value, float):

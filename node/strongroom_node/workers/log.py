@@ -7,6 +7,7 @@ from msgspec import msgpack
 
 from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.telemetry.log import LEVELS, LogSettings, ServerLog
+from strongroom_node.telemetry.log_format import sanitize_field
 from strongroom_node.workers.channel import MESSAGE_BYTES_MAX
 from strongroom_node.workers.messages import LOG_MESSAGE, WorkerLogMessage
 
@@ -26,7 +27,9 @@ class ForwardedLog(ServerLog):
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a log message, dropping its fields if it is too large. Never raises."""
-        message = LOG_MESSAGE + msgpack.encode(WorkerLogMessage(level, name, event, dict(fields)), enc_hook=str)
+        # Encoding loses the types by which the core process would withhold an exception's message or a hidden field.
+        safe_fields = {key: sanitize_field(value) for key, value in fields.items()}
+        message = LOG_MESSAGE + msgpack.encode(WorkerLogMessage(level, name, event, safe_fields), enc_hook=str)
         if len(message) > MESSAGE_BYTES_MAX:
             message = LOG_MESSAGE + msgpack.encode(WorkerLogMessage(level, name, event[: MESSAGE_BYTES_MAX // 8], {}))
         self._send(message)
