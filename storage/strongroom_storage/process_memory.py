@@ -20,7 +20,17 @@ class MemoryLockFailed(OSError):
 def disable_core_dumps() -> None:
     """Disable core dumps, and block debuggers and `/proc/PID/mem` for other processes of the same user."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    load_libc().prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
+    set_process_option(_PR_SET_DUMPABLE, 0, failure_event="cannot protect the process's memory from debuggers")
+
+
+def set_process_option(option: int, value: int, *, failure_event: str) -> None:
+    """Call `prctl`, and log a warning if it fails, as it may in a sandbox."""
+    if load_libc().prctl(option, value, 0, 0, 0) != 0:
+        reason = os.strerror(ctypes.get_errno())
+        import logging  # noqa: PLC0415  -- the stall reporter keeps its imports to a minimum
+
+        # Until the server log is installed, structlog writes to standard output, which some processes use for data.
+        logging.getLogger("server").warning("%s: prctl failed: %s", failure_event, reason)
 
 
 def require_lockable_memory() -> None:

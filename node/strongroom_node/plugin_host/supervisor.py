@@ -16,15 +16,22 @@ import threading
 from typing import Final, NoReturn
 
 _PR_SET_PDEATHSIG: Final = 1
+_PR_CAPBSET_READ: Final = 23
 _PR_CAPBSET_DROP: Final = 24
 _PR_SET_NO_NEW_PRIVS: Final = 38
 _CAP_SYS_PTRACE: Final = 19
 
 
+def _set_process_option(name: str, option: int, value: int) -> None:
+    """Call `prctl`, and report a failure on standard error, which the node logs."""
+    if ctypes.CDLL(None, use_errno=True).prctl(option, value, 0, 0, 0) != 0:
+        os.write(2, f"[WARN] cannot restrict the plugin: {name} failed: {os.strerror(ctypes.get_errno())}\n".encode())
+
+
 def _execute_plugin(executable: int, arguments: list[str], environment: dict[str, str]) -> NoReturn:
     try:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        _set_process_option("PR_SET_PDEATHSIG", _PR_SET_PDEATHSIG, signal.SIGKILL)
         for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
             signal.signal(number, signal.SIG_DFL)
         os.execve(executable, arguments, environment)  # noqa: S606 -- the descriptor that the node has verified
@@ -44,10 +51,13 @@ def _kill_at_end_of_input(pid: int) -> None:
 def supervise(executable: int, directory: str) -> None:
     """Run the plugin until it or the node exits, then remove its directory and kill this process group."""
     try:
-        libc = ctypes.CDLL(None)
         # The node is not dumpable, so reading its memory needs CAP_SYS_PTRACE. Only root has it, and may drop it.
-        libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_PTRACE, 0, 0, 0)
-        libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+        libc = ctypes.CDLL(None)
+        if os.geteuid() == 0 and libc.prctl(_PR_CAPBSET_READ, _CAP_SYS_PTRACE, 0, 0, 0) != 0:
+            _set_process_option("PR_CAPBSET_DROP", _PR_CAPBSET_DROP, _CAP_SYS_PTRACE)
+        else:  # a failure is expected and harmless; another user succeeds only with CAP_SETPCAP
+            libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_PTRACE, 0, 0, 0)
+        _set_process_option("PR_SET_NO_NEW_PRIVS", _PR_SET_NO_NEW_PRIVS, 1)
         arguments, environment = json.loads(sys.stdin.buffer.readline())
         pid = os.fork()
         if pid == 0:

@@ -8,7 +8,7 @@ import signal
 from pathlib import Path
 from typing import Final
 
-from strongroom_storage.process_memory import load_libc
+from strongroom_storage.process_memory import load_libc, set_process_option
 
 _PR_SET_PDEATHSIG: Final = 1
 
@@ -57,4 +57,4 @@ async def keep_file_mappings_unlocked(directory: Path) -> None:
 
 def exit_with_parent() -> None:
     """Have the kernel kill this process when its parent exits."""
-    load_libc().prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    set_process_option(_PR_SET_PDEATHSIG, signal.SIGKILL, failure_event="cannot make the process exit with its parent")

@@ -51,13 +51,13 @@ def run(options: ServerOptions) -> int:
     if certificates is not None:
         plan = replace(plan, config=with_tls(plan.config, certificates))
         plan = replace(plan, config=replace(plan.config, api_addr=plan.config.api_addr.replace("http:", "https:", 1)))
-    if not options.dev:
-        process_memory.disable_core_dumps()
     try:
         log = ServerLog(build_log_settings(plan.config), get_tenant_id=get_tenant_id)
     except OSError as error:
         return _report_failure(f"error opening the log file {plan.config.log_file}: {error.strerror}")
     log.install()
+    if not options.dev:
+        process_memory.disable_core_dumps()
     pid_file = PidFile(plan.config.pid_file)
     try:
         pid_file.write()

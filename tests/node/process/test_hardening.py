@@ -64,3 +64,21 @@ def test_very_low_file_limit_still_allows_connections():
         "print(hardening.raise_file_limit() >= 16)"
     )
     assert run_in_child(code) == "True"
+
+
+@pytest.mark.parametrize(
+    ("module", "constant", "call", "event"),
+    [
+        ("process_memory", "_PR_SET_DUMPABLE", "disable_core_dumps", "cannot protect the process's memory"),
+        ("hardening", "_PR_SET_PDEATHSIG", "exit_with_parent", "cannot make the process exit with its parent"),
+    ],
+)
+def test_only_a_failed_prctl_is_logged(module, constant, call, event):
+    code = (
+        "import sys\nfrom strongroom_node.telemetry.log import LogSettings, ServerLog\n"
+        f"ServerLog(LogSettings(), sys.stdout).install()\n{module}.{call}()\n"
+        f"{module}.{constant} = -1\n{module}.{call}()"  # the kernel rejects an unknown option
+    )
+    [line] = run_in_child(code).splitlines()
+    assert f"[WARN]  server: {event}" in line
+    assert line.endswith("Invalid argument")
