@@ -149,15 +149,22 @@ class Agent:
             _log.warning("some changes need a restart", settings=",".join(needs_restart))
         if self._renderer is not None and not {"templates", "env_templates"}.intersection(needs_restart):
             self._renderer.set_templates(plan.templates)
+        if self._reload_tls():
+            _log.info("configuration reloaded")
+        else:
+            _log.warning("configuration was only partly reloaded")
+        return plan
+
+    def _reload_tls(self) -> bool:
+        """Reload the certificates of the sessions and listeners, and return whether all loaded."""
+        is_success = self._proxy is None or self._proxy.reload_tls()
         for session in self._sessions:
             try:
                 session.transport.reload_tls()
             except SettingsInvalid as error:
                 _log.error("cannot reload the certificates", error=str(error))
-        if self._proxy is not None:
-            self._proxy.reload_tls()
-        _log.info("configuration reloaded")
-        return plan
+                is_success = False
+        return is_success
 
     async def _exit_when_written(self) -> None:
         for event in self._exit_conditions:

@@ -336,7 +336,10 @@ class ServerNode:
         self.core.audit_manager.reload(build_audit_restrictions(self.config, self.options))
         is_success = all((self._seal_reloader.reload(self.config.seals), self._reload_listeners()))
         self._certificate_renewer.wake()
-        _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
+        if is_success:
+            _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
+        else:
+            _log.warning("configuration was only partly reloaded", changed=",".join(reload_plan.changed))
         return is_success
 
     def select_config_to_reload(self, config: ServerConfig) -> ServerConfig:

@@ -176,6 +176,8 @@ async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_fi
 
         (tmp_path / "tls" / "vault-key.pem").write_text("torn")
         assert not node.reload({})
+        assert node.stream.getvalue().count("configuration reloaded") == 1
+        assert "configuration was only partly reloaded" in node.stream.getvalue()
         assert (await get(url, context=trust_second))[0] == 200
 
         file.write_text("log_level = ")

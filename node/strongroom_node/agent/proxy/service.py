@@ -82,13 +82,16 @@ class ProxyService:
                 if self._static_secrets is not None:
                     self._static_secrets.evict_unused()
 
-    def reload_tls(self) -> None:
-        """Read the listeners' certificates again. A listener with an unusable file keeps its previous certificate."""
+    def reload_tls(self) -> bool:
+        """Reload the certificates, and return whether all loaded. A listener that fails keeps its previous one."""
+        is_success = True
         for listener in self._listeners:
             try:
                 listener.reload_tls()
             except AgentFailed as error:
                 _log.error("cannot reload the certificates", error=str(error))
+                is_success = False
+        return is_success
 
     def close(self) -> None:
         """Write the persistent cache, close the sockets and remove the socket files."""

@@ -48,7 +48,7 @@ async def test_unix_socket_has_the_configured_mode_and_is_removed_on_shutdown(ap
     assert not path.exists()
 
 
-async def test_tls_listener_requires_a_client_certificate_and_reloads_its_server_certificate(app, tmp_path):
+async def test_tls_listener_requires_a_client_certificate_and_reloads_its_server_certificate(app, tmp_path, log):
     old, new, clients, port = trustme.CA(), trustme.CA(), trustme.CA(), free_port()
     for name, ca in (("old", old), ("new", new), ("clients", clients)):
         ca.cert_pem.write_to_path(tmp_path / name)
@@ -73,10 +73,24 @@ async def test_tls_listener_requires_a_client_certificate_and_reloads_its_server
             await check("old")
         (tmp_path / "pair").write_text("truncated")
         running.agent.reload()
+        assert "configuration was only partly reloaded" in log.getvalue()
+        assert "configuration reloaded" not in log.getvalue()
         await check("old", **identity)
         new.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(tmp_path / "pair")
         running.agent.reload()
+        assert "configuration reloaded" in log.getvalue()
         await check("new", **identity)
+
+
+async def test_reload_with_an_invalid_ca_file_for_the_server_is_logged_as_partial(app, tmp_path, log):
+    app.ca_cert = tmp_path / "ca"
+    trustme.CA().cert_pem.write_to_path(app.ca_cert)
+    async with running_agent(app.configure(build_listener(free_port()))) as running:
+        running.agent._sessions[0].transport.load_tls()  # the dev server has no TLS, so no request loads the file
+        app.ca_cert.write_text("truncated")
+        running.agent.reload()
+    assert "configuration was only partly reloaded" in log.getvalue()
+    assert "configuration reloaded" not in log.getvalue()
 
 
 async def test_address_in_use_fails_startup(app):
