@@ -1,6 +1,7 @@
 """The built-in secrets engines. Each module is imported when the engine is first mounted."""
 
 from importlib import import_module
+from importlib.metadata import EntryPoint
 from typing import Final
 
 from strongroom_node.sdk.engine import EngineType
@@ -43,3 +44,9 @@ def list_database_plugins() -> list[str]:
     """List the names that a connection of the database engine accepts as `plugin_name`."""
     names: list[str] = import_module(f"{BUILTIN['database']}.plugins.registry").list_names()
     return names
+
+
+def find_database_entry_point(name: str) -> EntryPoint | None:
+    """Return the entry point that provides a database plugin, or None if the plugin is built in or unknown."""
+    entry_point: EntryPoint | None = import_module(f"{BUILTIN['database']}.plugins.registry").find_entry_point(name)
+    return entry_point

@@ -18,6 +18,7 @@ INFO_KEYS: Final = (
     "command",
     "deprecation_status",
     "name",
+    "package",
     "sha256",
     "version",
 )

@@ -119,6 +119,18 @@ class PluginCatalog:
         """Return whether a plugin of this name is built in, or installed as a Python package."""
         return name in self._list_builtin_names(kind)
 
+    def find_package(self, kind: str, name: str) -> str | None:
+        """Return the name and version of the Python package that provides a plugin, or None if none does."""
+        if kind == "database":
+            entry_point = engine_registry.find_database_entry_point(name)
+        else:
+            is_auth = kind == "auth"
+            builtin_types = auth_registry.BUILTIN if is_auth else engine_registry.BUILTIN
+            entry_point = None if name in builtin_types else self._installed.get((name, is_auth))
+        if entry_point is None:
+            return None
+        return f"{entry_point.dist.name} {entry_point.dist.version}" if entry_point.dist else entry_point.module
+
     def _list_builtin_names(self, kind: str) -> list[str]:
         if kind == "auth":
             installed_names = [name for name, is_auth in self._installed if is_auth]

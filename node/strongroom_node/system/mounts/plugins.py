@@ -16,6 +16,7 @@ from strongroom_node.core.mounts.external import (
     normalize_version,
     rank_version,
 )
+from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.errors import BadRequest, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, StringList, Text, Unsupported
@@ -53,6 +54,12 @@ def parse_plugin_type(request: Request) -> str:
     return kind
 
 
+def _describe_in_process_plugin(plugins: PluginCatalog, kind: str, name: str) -> dict[str, Any]:
+    """Describe a plugin that is built in or comes from a Python package. The latter has no version to select."""
+    package = plugins.find_package(kind, name)
+    return _BUILTIN if package is None else {"builtin": False, "package": package, "sha256": "", "version": ""}
+
+
 async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
     """Return the plugin catalog, by type and as a detailed list."""
     plugins = engine.components.plugins
@@ -62,7 +69,7 @@ async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
         for name in plugins.list_names(kind):
             versions = registrations.get(name, Registration()).versions
             if "" not in versions and plugins.has_builtin(kind, name):
-                detailed.append({**_BUILTIN, "name": name, "type": kind})
+                detailed.append({**_describe_in_process_plugin(plugins, kind, name), "name": name, "type": kind})
             detailed += [
                 {"builtin": False, "name": name, "sha256": versions[version].sha256, "type": kind, "version": version}
                 for version in sorted(versions, key=rank_version)
@@ -94,7 +101,8 @@ async def read_plugin(engine: "SystemEngine", request: Request) -> Response | No
             return None
     if not plugins.has_builtin(kind, name):
         return None
-    return Response(data={**_BUILTIN, "args": [], "command": "", "name": name, "sha256": ""})
+    description = _describe_in_process_plugin(plugins, kind, name)
+    return Response(data={**description, "args": [], "command": "", "name": name, "sha256": ""})
 
 
 def _require_root_namespace(engine: "SystemEngine") -> None:

@@ -1,7 +1,9 @@
 """`sys/plugins/`: behavior that the conformance recordings do not cover."""
 
+import pytest
 from support.harness.node import running_node
 
+from strongroom_node.engines.database.plugins import registry as database_registry
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -46,3 +48,22 @@ async def test_an_unknown_type_is_rejected_with_the_types_that_exist():
         )
         error = await node.expect_error("update", "sys/auth/a", type="oci")
         assert "plugin not found in the catalog: oci (available: approle, aws, azure, cert," in error.messages[0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "group", "builtin_name"),
+    [("secret", "engines", "kv"), ("auth", "auth", "ldap"), ("database", "database_plugins", "mysql-database-plugin")],
+)
+async def test_plugin_of_a_python_package_is_not_reported_as_built_in(tmp_path, monkeypatch, kind, group, builtin_name):
+    package = tmp_path / "acme_plugins-1.2.dist-info"
+    package.mkdir()
+    (package / "METADATA").write_text("Metadata-Version: 2.1\nName: acme-plugins\nVersion: 1.2\n")
+    (package / "entry_points.txt").write_text(f"[strongroom.{group}]\nacme = acme:A\n{builtin_name} = acme:B\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(database_registry, "_find_installed", database_registry._find_installed.__wrapped__)
+    async with running_node() as node:
+        detailed = (await node.request("read", "sys/plugins/catalog")).data["detailed"]
+        for name, expected in (("acme", (False, False, "acme-plugins 1.2")), (builtin_name, (True, True, None))):
+            [listed] = [entry for entry in detailed if (entry["type"], entry["name"]) == (kind, name)]
+            for entry in (listed, (await node.request("read", f"sys/plugins/catalog/{kind}/{name}")).data):
+                assert (entry["builtin"], "builtin" in entry["version"], entry.get("package")) == expected

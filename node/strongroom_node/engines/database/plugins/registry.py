@@ -48,6 +48,11 @@ def list_names() -> list[str]:
     return sorted({*_PLUGINS, *_find_installed()})
 
 
+def find_entry_point(name: str) -> EntryPoint | None:
+    """Return the entry point that provides a plugin, or None if the plugin is built in or unknown."""
+    return None if name in _PLUGINS else _find_installed().get(name)
+
+
 @cache
 def _find_installed() -> dict[str, EntryPoint]:
     return entry_points.find_plugins(entry_points.DATABASE_PLUGINS)

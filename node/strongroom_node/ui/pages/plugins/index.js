@@ -139,7 +139,7 @@ function Versions(versions, { can, isPinned }) {
 	);
 }
 
-function BuiltIn(plugins) {
+function PluginNames(plugins, summary) {
 	const Names = (kind) =>
 		h(
 			"div",
@@ -149,7 +149,7 @@ function BuiltIn(plugins) {
 	return h(
 		"details",
 		null,
-		h("summary", null, `${plugins.length} built-in plugins`),
+		h("summary", null, summary),
 		Properties(Object.entries(KINDS).map(([kind, title]) => [title, Names(kind)])),
 	);
 }
@@ -157,7 +157,8 @@ function BuiltIn(plugins) {
 export default async function openPlugins(page) {
 	const [{ detailed }] = await Promise.all([read(CATALOG, {}, page.signal), refreshMounts()]);
 	const builtIn = detailed.filter(({ builtin }) => builtin);
-	const external = detailed.filter(({ builtin }) => !builtin);
+	const installed = detailed.filter((plugin) => plugin.package);
+	const external = detailed.filter((plugin) => !plugin.builtin && !plugin.package);
 	const paths = external.flatMap((plugin) => [CATALOG, PINS, RELOAD].map((base) => locate(base, plugin)));
 	// Other namespaces only see the plugins that the root namespace has opened to them.
 	const can = hasEndpoint(PINS) ? await loadCapabilities([PINS, NEW_PLUGIN, ...paths]) : () => false;
@@ -181,6 +182,7 @@ export default async function openPlugins(page) {
 						Versions(versions, { can, isPinned }),
 					)
 				: Empty({ title: "No external plugins", text, action: registerButton }),
-			BuiltIn(builtIn),
+			installed.length > 0 && PluginNames(installed, "Plugins of Python packages"),
+			PluginNames(builtIn, `${builtIn.length} built-in plugins`),
 		);
 }

@@ -26,7 +26,7 @@ async function readBinary(form, file) {
 
 function Effect(form, plugins) {
 	const others = plugins.filter(({ type, name }) => type === form.kind && name === form.name.trim());
-	if (others.some(({ builtin }) => !builtin))
+	if (others.some((plugin) => !plugin.builtin && !plugin.package))
 		return Notice("info", "If this version is registered already, it is replaced, and the plugin restarts.");
 	return (
 		others.length > 0 &&
