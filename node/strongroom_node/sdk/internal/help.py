@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.fields import Field
+from strongroom_node.sdk.fields import Field, Ignored, KeyValue, Name, Unsupported
 from strongroom_node.sdk.path import Path, PathTable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -21,6 +21,17 @@ _OPERATIONS = (
     Operation.LIST,
     Operation.SCAN,
 )
+
+_TYPE_NAMES_BY_CLASS = {Name: "lowercase string", KeyValue: "keypair", Ignored: "ignored", Unsupported: "unsupported"}
+_TYPE_NAMES_BY_FORMAT = {"seconds": "duration (sec)", "unix-time": "time"}
+_TYPE_NAMES_BY_JSON_TYPE = {
+    "string": "string",
+    "integer": "int",
+    "number": "float",
+    "boolean": "bool",
+    "array": "slice",
+    "object": "map",
+}
 
 
 def build_path_help(kind: EngineType, table: PathTable, request: Request) -> Response:
@@ -52,9 +63,18 @@ def _format_path_help(request: Request, path: Path) -> str:
 def _format_fields(title: str, fields: Mapping[str, Field]) -> list[str]:
     lines = ["", f"## {title}"] if fields else []
     for name, declaration in sorted(fields.items()):
-        kind = type(declaration).__name__.lower() + (", secret" if declaration.secret else "")
+        kind = _get_type_name(declaration) + (", secret" if declaration.secret else "")
         lines += ["", f"    {name} ({kind})", f"        {declaration.description}"]
     return lines
+
+
+def _get_type_name(field: Field) -> str:
+    """Return Vault's name for a field's type. Vault has no counterpart of `any`, `ignored` and `unsupported`."""
+    for field_class, name in _TYPE_NAMES_BY_CLASS.items():
+        if isinstance(field, field_class):
+            return name
+    json_type_name = _TYPE_NAMES_BY_JSON_TYPE.get(field.schema.get("type", ""), "any")
+    return _TYPE_NAMES_BY_FORMAT.get(field.schema.get("format", ""), json_type_name)
 
 
 def _describe_token_requirement(path: Path) -> str:
