@@ -13,6 +13,9 @@ from strongroom_node.telemetry.metrics import MetricReading
 CONTACT_TIMEOUT_SECONDS: Final = 5.0
 """A site that has sent nothing for this long is disconnected. A secondary pulls at least twice per second."""
 
+_REVOCATION_SUFFIXES: Final = ("or was revoked", "this secondary was revoked")
+"""How the primary's rejections of a revoked link end, in every release: see `link_server.py` and `sender.py`."""
+
 
 def build_status(context: SiteContext) -> dict[str, Any]:
     """Return the data of `sys/replication/dr/status`."""
@@ -37,6 +40,8 @@ def build_status(context: SiteContext) -> dict[str, Any]:
         }
     upstream = state.links.get(state.upstream)
     lag = context.lag_seconds
+    if upstream is not None and _is_revoked(context, upstream):
+        status["state"] = "revoked"
     return status | {
         "last_remote_wal": context.store.read_progress().position.index,
         "secondary_id": "" if upstream is None else upstream.own_id,
@@ -44,6 +49,16 @@ def build_status(context: SiteContext) -> dict[str, Any]:
         "lag_seconds": round(lag, 3) if math.isfinite(lag) else None,
         "last_error": DIVERGED if state.phase is Phase.DIVERGED else context.last_error,
     }
+
+
+def _is_revoked(context: SiteContext, upstream: Link) -> bool:
+    """Return whether the primary rejected the latest pull or copy because it no longer has the link.
+
+    Without the link's keys, the primary cannot sign the rejection. It is therefore only reported, and never stored as a
+    phase: a forged one must not stop replication.
+    """
+    is_following = context.store.state.phase in {Phase.STREAMING, Phase.COPYING}
+    return is_following and context.get_contact(upstream.id).error.endswith(_REVOCATION_SUFFIXES)
 
 
 def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:

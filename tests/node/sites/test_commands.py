@@ -145,3 +145,21 @@ async def test_switchover_demotes_only_if_the_secondary_can_take_over_and_can_be
     for line in ("demote -address=$WEST", "promote -address=$EAST"):
         assert (await cli(f"replication {line} -yes")).code == 0
     assert (await cli("replication lost")).out == "No write was lost.\n"
+
+
+async def test_revoked_secondary_reports_the_state_revoked_until_it_is_linked_again(pair, cli):
+    await pair.link()
+    await pair.east.dr("primary/revoke-secondary", id="west")
+    await pair.until(lambda: "revoked" in pair.west.core.replication.context.last_error)
+    assert (await cli("replication status -address=$WEST -field=state")).out.strip() == "revoked"
+    assert "revoked (the primary" in (await cli("replication status -address=$WEST -wait=revoked")).out
+    assert pair.west.phase == "stream-wals"  # the rejection is not authenticated, so it must not be stored
+    linked = await cli("replication link -secondary=$WEST -yes -format=json west")
+    assert (linked.code, linked.json["state"]) == (0, "stream-wals")
+
+
+async def test_secondary_with_an_unreachable_primary_is_not_reported_as_revoked(pair, cli):
+    await pair.link()
+    await pair.partition()
+    status = (await cli("replication status -address=$WEST -format=json")).json
+    assert (status["state"], bool(status["last_error"])) == ("stream-wals", True)

@@ -18,6 +18,7 @@ _STATE_DESCRIPTIONS: Final = {
     "running": "accepting writes",
     "copying": "receiving a full copy",
     STREAMING: "replicating from the primary",
+    "revoked": "the primary no longer has this link; link the site again",
     "idle": "demoted; promote the other site",
     "fenced": "another site was promoted; link this one to it",
     "diverged": "has writes that the primary lost; promote it, or link it again",

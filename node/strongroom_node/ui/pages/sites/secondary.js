@@ -27,6 +27,7 @@ import { switchover } from "./switchover.js";
 const STATES = {
 	"stream-wals": ["ok", "Following the primary", "This site has a copy of its data, and can take over."],
 	copying: ["info", "Copying", "This site is taking a full copy of the primary."],
+	revoked: ["danger", "Revoked", "The primary no longer has the link to this site. Link it again."],
 	idle: ["warning", "Demoted", "Writes and logins fail until another site is promoted. This site then follows it."],
 	fenced: ["danger", "Fenced", "Another site was promoted without the last writes of this one. Link it to that site."],
 	diverged: ["danger", "Diverged", "The primary has lost writes that this site has. Promote this site to keep them."],
