@@ -290,6 +290,12 @@ def test_denied_login_hint_mentions_credentials_and_not_policies(strongroom, vau
     assert "policy" not in message
 
 
+@pytest.mark.parametrize("operation", ["list", "scan"])
+def test_denied_listing_suggests_explaining_its_own_operation(strongroom, vault: FakeVault, operation) -> None:
+    vault.add_response("GET", f"sys/namespaces?{operation}=true", {"errors": ["permission denied"]}, status=403)
+    assert f"\nTo see why: vault policy explain {operation} sys/namespaces\n" in strongroom("namespace", operation).err
+
+
 def test_permission_denied_prints_diagnostic_hints(strongroom, vault: FakeVault) -> None:
     vault.add_response("PUT", "auth/userpass/users/cy", {"errors": ["permission denied"]}, status=403)
     outcome = strongroom("write", "auth/userpass/users/cy", "password=p4ss")
