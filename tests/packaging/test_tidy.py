@@ -31,8 +31,6 @@ PACKAGE_MODULES_MAX = 25
 FLAT_PACKAGES = {"node/strongroom_node/cli/commands", "tests/node/cli", "tests/compat", "tests/interop"}
 """Plain lists, with one file for each command or each third-party program."""
 NARROW_JSON_HANDLERS = {
-    "node/strongroom_node/audit/devices/http.py",  # decodes text into a type of fixed depth
-    "node/strongroom_node/audit/spool.py",  # decodes a header that the node wrote itself
     "node/strongroom_node/sdk/kubernetes/documents.py",  # falls back to YAML; its caller handles deep nesting
 }
 UNTESTED = Path(__file__).with_name("untested.txt")

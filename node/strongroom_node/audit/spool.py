@@ -16,6 +16,7 @@ import msgspec
 
 from strongroom_node.audit import chain
 from strongroom_node.audit.chain import ChainLink
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import free_bytes, sync_directory, write_all
 
@@ -114,7 +115,7 @@ class Spool:
             return False
         try:
             heads = msgspec.json.decode(raw[:valid_end], type=dict[str, ChainHead])
-        except msgspec.DecodeError:
+        except JSON_ERRORS:
             heads = {}  # a corrupt header must not lose the records after it
         # No record contains a zero byte. After a power failure, pages of an unacknowledged write may follow the zeros.
         padding_start = raw.find(b"\x00", max(len(raw) - PADDING_BYTES, 0))

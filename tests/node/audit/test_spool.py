@@ -142,6 +142,15 @@ def test_partially_created_segment_is_discarded(directory):
     assert read_numbers(reopened) == [0]
 
 
+def test_segment_header_with_invalid_utf8_loses_no_record(directory):
+    writer = open_spool(directory)
+    writer.append([(A, encode_record(0))])
+    writer.close()
+    path = next(directory.glob("*.log"))
+    path.write_bytes(b'{"\xff":{}}\n' + path.read_bytes().partition(b"\n")[2])
+    assert read_numbers(open_spool(directory)) == [0]
+
+
 def test_corruption_affects_only_its_record_and_is_detected(directory):
     writer = open_spool(directory)
     for number in range(3):

@@ -11,6 +11,7 @@ from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
 
 RESPONSE_TIMEOUT_SECONDS: Final = 5.0
@@ -47,7 +48,7 @@ def _parse_headers(text: str) -> dict[str, str]:
     """Parse the `headers` option, a JSON object that maps each name to its values. Raises BadRequest."""
     try:
         parsed = msgspec.json.decode(text or "{}", type=dict[str, list[str] | str])
-    except msgspec.DecodeError:
+    except JSON_ERRORS:
         raise BadRequest('option "headers" must be a JSON object of names and lists of values') from None
     headers = {name: value if isinstance(value, str) else ", ".join(value) for name, value in parsed.items()}
     if not all(part.isascii() and part.isprintable() for pair in headers.items() for part in pair):
