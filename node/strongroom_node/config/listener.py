@@ -215,6 +215,9 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
         **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k.lower() not in _SECRET_SETTINGS}
     )
     _check_listener(listener, block.position)
+    for key in listener.custom_response_headers:
+        if key != "default" and key.startswith("default"):  # no error, because earlier releases accept such a key
+            report.warn(f'custom_response_headers: "{key}" has no effect; did you mean "default"?', block.position)
     try:
         return _apply_defaults(listener)
     except AddressInvalid as error:

@@ -46,6 +46,15 @@ def test_invalid_listener_is_rejected(body, reason):
         parse_listener(body)
 
 
+@pytest.mark.parametrize(("key", "warning_count"), [("default", 0), ("2xx", 0), ("defaults", 1)])
+def test_misspelled_default_key_of_response_headers_causes_a_warning(key, warning_count):
+    text = f'listener "tcp" {{ tls_disable = 1 custom_response_headers {{ "{key}" = {{ "X-A" = "b" }} }} }}'
+    (block,) = blocks(parse(text), "listener")
+    report = NoticeCollector("f")
+    decode_listener(block, report)
+    assert [f'"{key}" has no effect' in notice.text for notice in report.notices] == [True] * warning_count
+
+
 GOOD = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"
 
 
