@@ -116,7 +116,7 @@ class Autopilot:
                 await self._membership.change(lambda members: members.with_voter(decision.node_id))
                 _log.info("node promoted", node_id=decision.node_id)
             elif isinstance(decision, RemoveDeadNode):
-                _log.warning("dead node removed", node_id=decision.node_id)
+                _log.warning("removing a dead node", node_id=decision.node_id)
                 await self._membership.remove(decision.node_id)
         except (RequestError, StorageError) as error:
             _log.warning("autopilot membership change failed", reason=str(error))
