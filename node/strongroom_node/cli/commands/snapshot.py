@@ -106,7 +106,7 @@ def _verify_snapshot_file(path: str, progress: ProgressLine, counter: KeyCounter
 
 
 def _restore_snapshot(context: Context) -> int:
-    path = _require_path(context)
+    path = _require_path(context, "Snapshot file name is required")
     suffix = "snapshot-force" if context.flags.get_bool("force") else "snapshot"
     try:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
