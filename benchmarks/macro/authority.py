@@ -22,8 +22,8 @@ from benchmarks import results
 from benchmarks.figures import Figure, report_figures
 from strongroom_cluster.store import open_store
 from strongroom_node.engines.pki import ENGINE, records
-from strongroom_node.engines.pki.crl_publisher import REVOKED, map_cas_to_issuers, publish_crl, put_pending_entry
-from strongroom_node.engines.pki.engine import CERTIFICATES
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX, map_cas_to_issuers, publish_crl, put_pending_entry
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX
 from strongroom_node.engines.pki.inventory import build_index_keys, extract_indexed_names
 from strongroom_node.engines.pki.paths import tidy
 from strongroom_node.engines.pki.records import RevocationRecord
@@ -76,13 +76,13 @@ async def store_certificates(pki: Mounted, count: int, ttl: str, *, revoked: boo
                 key = format_serial_key(serial)
                 if revoked:
                     revocation = RevocationRecord(ca_id=ca_id, time=pki.engine.now(), not_after=not_after)
-                    tx.put(REVOKED + key, records.encode(revocation))
+                    tx.put(REVOKED_PREFIX + key, records.encode(revocation))
                     put_pending_entry(tx, ca_id, not_after, key, encode_entry(serial, pki.engine.now()))
                     continue
                 stored = records.StoredCertificate(
                     certificate=der[:serial_offset] + serial.to_bytes(20) + der[serial_offset + 20 :], role="r"
                 )
-                tx.put(CERTIFICATES + key, records.encode(stored))
+                tx.put(CERTIFICATE_PREFIX + key, records.encode(stored))
                 for index_key in build_index_keys(not_after, key, names):
                     tx.put(index_key, b"")
         await tx.commit()

@@ -108,11 +108,11 @@ def _disable_failure_detection() -> None:
 
         RaftTimings.scaled = lambda timings, _multiplier: replace(
             timings,
-            quorum_seconds_max=DAY_SECONDS,
+            quorum_timeout_seconds=DAY_SECONDS,
             election_seconds_min=DAY_SECONDS,
             election_seconds_max=DAY_SECONDS + 1,
-            commit_seconds_max=DAY_SECONDS + 1,
-            read_seconds_max=DAY_SECONDS + 1,
+            commit_timeout_seconds=DAY_SECONDS + 1,
+            read_timeout_seconds=DAY_SECONDS + 1,
         )
     with suppress(ImportError):
         from strongroom_cluster.stalls.supervisor import ReporterSupervisor

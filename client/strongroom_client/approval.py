@@ -1,4 +1,4 @@
-"""A request that a control group holds back until it is approved. Does no I/O."""
+"""A request that waits for a control group's approval. Does no I/O."""
 
 from typing import Final, NamedTuple
 from urllib.parse import quote

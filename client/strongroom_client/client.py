@@ -12,7 +12,7 @@ from strongroom_client.auth.method import LoginMethod
 from strongroom_client.auth.methods import token
 from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import Clock
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.errors import (
     ClientError,
     ContentInvalid,
@@ -66,7 +66,7 @@ class Client(Session):
         else:
             settings = _read_environment()
             addresses = [name for name in ([address] if isinstance(address, str) else address) if name]
-            if login is None and (value := variable(os.environ, "TOKEN")):
+            if login is None and (value := get_variable(os.environ, "TOKEN")):
                 login = token(value)
         if poll_seconds <= 0 or (timeout_seconds is not None and timeout_seconds <= 0):
             raise SettingsInvalid("poll_seconds and timeout_seconds must be positive")
@@ -87,7 +87,7 @@ class Client(Session):
         self._watcher: Watcher | None = None
         self._tasks: list[asyncio.Task[None]] = []
         if self._renewer is not None:
-            self.tokens = _ClosedTokens()
+            self.tokens = _ClosedTokenSource()
 
     async def __aenter__(self) -> Self:
         """Log in, and start renewing the token. Raises ClientError if the login fails."""
@@ -116,7 +116,7 @@ class Client(Session):
             task.cancel()
         results = await asyncio.gather(*tasks, return_exceptions=True)
         if self._renewer is not None:
-            self.tokens = _ClosedTokens()
+            self.tokens = _ClosedTokenSource()
         await super().close()
         for result in results:
             if isinstance(result, Exception):
@@ -241,7 +241,7 @@ class Client(Session):
 _NOT_OPEN: Final = "the client is not open; use it in `async with`"
 
 
-class _ClosedTokens:
+class _ClosedTokenSource:
     """Stands in for the TokenRenewer while it is not running, so that a request fails instead of waiting forever."""
 
     async def get_token(self) -> str:
@@ -256,7 +256,7 @@ class _ClosedTokens:
 
 def _read_environment() -> Settings:
     settings = settings_from_environment(os.environ)
-    return settings if variable(os.environ, "MAX_RETRIES") else settings._replace(retries_max=RETRIES_DEFAULT)
+    return settings if get_variable(os.environ, "MAX_RETRIES") else settings._replace(retries_max=RETRIES_DEFAULT)
 
 
 def _parse_secret(path: str, response: Response, *, is_versioned: bool = False) -> Secret:
@@ -273,8 +273,8 @@ def _parse_kv2_write_response(path: str, response: Response) -> Secret:
 
 
 def _has_changed(previous: Secret | None, secret: Secret) -> bool:
-    """Compare versions and values, ignoring the countdown that rotated credentials include."""
+    """Compare versions and values. The `ttl` of a static role's credentials is ignored, because it counts down."""
     if previous is None or previous.version != secret.version:
         return True
-    countdown = {"ttl": None} if "last_vault_rotation" in secret else {}
-    return {**previous, **countdown} != {**secret, **countdown}
+    masked_ttl = {"ttl": None} if "last_vault_rotation" in secret else {}
+    return {**previous, **masked_ttl} != {**secret, **masked_ttl}

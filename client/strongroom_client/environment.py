@@ -9,7 +9,7 @@ FALSE_WORDS = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 PREFIXES = ("BAO_", "VAULT_")
 
 
-def variable(environment: Mapping[str, str], name: str) -> str:
+def get_variable(environment: Mapping[str, str], name: str) -> str:
     """Return the value of `BAO_<name>`, else of `VAULT_<name>`, else an empty string.
 
     Whitespace is stripped, because sourcing a file with Windows line endings leaves a trailing carriage return.
@@ -23,7 +23,7 @@ def variable(environment: Mapping[str, str], name: str) -> str:
 
 def is_true(environment: Mapping[str, str], name: str) -> bool:
     """Read a boolean variable, which is false if unset. Raises SettingsInvalid if the value is not a boolean."""
-    value = variable(environment, name)
+    value = get_variable(environment, name)
     if not value or value in FALSE_WORDS:
         return False
     if value in TRUE_WORDS:

@@ -111,7 +111,7 @@ class NotFound(RequestRejected):
 
 
 class ApprovalRequired(RequestRejected):
-    """A control group holds the request back. Once `accessor` is approved, unwrapping `wrapping_token` runs it."""
+    """The request needs control group approval. Once `accessor` is approved, unwrapping `wrapping_token` runs it."""
 
     def __init__(self, message: str, *, accessor: str, wrapping_token: str) -> None:
         super().__init__(message, status=200)

@@ -38,7 +38,7 @@ class Lifetime(NamedTuple):
         return self.granted_at + self.ttl_seconds * fraction
 
     def is_capped(self, renewed_lifetime: "Lifetime") -> bool:
-        """Return whether a renewal was shortened, which means that the maximum TTL is near."""
+        """Return whether a renewal granted a shorter TTL, which means that the maximum TTL is near."""
         if renewed_lifetime.ttl_seconds <= 0 or renewed_lifetime.ttl_seconds < self.ttl_seconds - _ROUNDING_SECONDS:
             return True
         return renewed_lifetime.ttl_seconds < self.ttl_seconds and renewed_lifetime.ttl_seconds <= 2 * _ROUNDING_SECONDS

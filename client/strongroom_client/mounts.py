@@ -7,8 +7,8 @@ from strongroom_client.common.clock import Clock
 from strongroom_client.errors import RequestRejected
 from strongroom_client.response import Response
 
-CACHE_SECONDS: Final = 300.0
-"""The TTL of a cached mount. Unless `invalidate` is called, an upgrade from KV version 1 goes unnoticed this long."""
+CACHE_TTL_SECONDS: Final = 300.0
+"""The TTL of a cached mount. Unless `invalidate` is called, it delays the detection of an upgrade from KV v1."""
 
 _KV2_PREFIXES: Final = ("data/", "metadata/", "subkeys/")
 
@@ -99,5 +99,5 @@ class MountCache:
         kind = str(data.get("type") or "")
         is_kv2 = kind in {"kv", "generic"} and isinstance(options, dict) and str(options.get("version")) == "2"
         mount = Mount(path[:start] + name, kind, is_kv2)
-        self._mounts[mount.path] = (mount, self._session.clock.monotonic() + CACHE_SECONDS)
+        self._mounts[mount.path] = (mount, self._session.clock.monotonic() + CACHE_TTL_SECONDS)
         return mount

@@ -85,8 +85,8 @@ def format_curl_command(request: Request, program: str) -> str:
     if request.method != "GET":
         parts.append(f"-X {request.method}")
     for name, value in _select_curl_headers(request.headers):
-        visible = f"$({program} print token)" if name == TOKEN_HEADER else _escape_for_shell(value)
-        parts.append(f'-H "{name}: {visible}"')
+        printed_value = f"$({program} print token)" if name == TOKEN_HEADER else _escape_for_shell(value)
+        parts.append(f'-H "{name}: {printed_value}"')
     if request.body:
         data = request.body.decode("utf-8", "replace").replace("'", "'\"'\"'")
         parts.append(f"-d '{data}'")

@@ -9,7 +9,7 @@ from strongroom_client.json_text import read_json
 Body = dict[str, Any]
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 REDIRECTS = frozenset({301, 302, 307, 308})
-WRAPPED = (
+_WRAPPED_RESPONSE_MESSAGE = (
     "The response was wrapped because -wrap-ttl or VAULT_WRAP_TTL is set, so this command cannot read it. "
     "Disable response wrapping with -wrap-ttl=0"
 )
@@ -84,7 +84,7 @@ class Response(NamedTuple):
         body = self.json()
         data = body.get("data")
         if data is None and body.get("wrap_info"):
-            raise ResponseInvalid(WRAPPED)
+            raise ResponseInvalid(_WRAPPED_RESPONSE_MESSAGE)
         return data if isinstance(data, dict) else body
 
     def envelope(self) -> ResponseEnvelope | None:

@@ -1,4 +1,4 @@
-"""When a request may be retried: the async client's rule, which never repeats a write, and the CLI's. Does no I/O."""
+"""The retry policies of the async client, which never applies a write twice, and of the CLI. Does no I/O."""
 
 import enum
 from typing import Final

@@ -80,7 +80,7 @@ class Session:
         self._extra_headers: dict[str, str] = {}
         self._on_pending: Callable[[str], None] | None = None
         """Set only if requests wait for their approval."""
-        self._slots = asyncio.Semaphore(connections_max)
+        self._connection_semaphore = asyncio.Semaphore(connections_max)
         if any(endpoint.address.scheme == "https" for endpoint in self._endpoints):
             self.transport.load_tls()  # report a bad file now, not at the first request
 
@@ -96,7 +96,7 @@ class Session:
         return session
 
     def with_approval(self, reason: str = "", *, on_pending: Callable[[str], None] = lambda _: None) -> Self:
-        """Return a view whose requests wait for their approval, and then continue. Do not close it.
+        """Return a copy of this session whose requests wait for approval, and then continue. Do not close the copy.
 
         Approvers see `reason`. `on_pending` is called with the accessor of each request that starts to wait. A request
         that is denied or expires raises RequestRejected, and one whose task is cancelled is withdrawn.
@@ -106,7 +106,7 @@ class Session:
         return session
 
     def with_mfa(self, *credentials: str) -> Self:
-        """Return a view that sends MFA credentials, each `METHOD` or `METHOD:PASSCODE`. Do not close it."""
+        """Return a copy of this session that sends MFA credentials (`METHOD[:PASSCODE]`). Do not close the copy."""
         if not all(map(is_header_value, credentials)):
             raise ContentInvalid("the MFA credentials contain characters that are invalid in an HTTP header")
         return self._with_header("X-Vault-MFA", ",".join(credentials))
@@ -175,7 +175,7 @@ class Session:
         return await send(await self.tokens.get_token())
 
     async def _run_after_approval(self, description: str, pending: approval.PendingRequest, token: str) -> Response:
-        """Wait for the decision on a request, and run it. Unwrapping reports a denial."""
+        """Wait for the approvers' decision, then run the request by unwrapping it, which fails if it was denied."""
         if self._on_pending is None:
             message = f"{description}: the request needs approval; its accessor is {pending.accessor}"
             raise ApprovalRequired(message, accessor=pending.accessor, wrapping_token=pending.token)
@@ -216,7 +216,7 @@ class Session:
         self, method: str, target: str, headers: HeaderPairs, body: bytes = b""
     ) -> contextlib.AbstractAsyncContextManager[ResponseStream]:
         """Send a request like `forward`, and yield the response as soon as its head has arrived."""
-        if not target.startswith("/"):  # appended to the address, anything else could name another host
+        if not target.startswith("/"):  # the target is appended to the address, so it could change the host
             raise ContentInvalid("the request's target must start with a slash; nothing was sent")
         endpoint = self._endpoints[0]
         request = Request(method, endpoint.base_url + target, target.partition("?")[0], {}, body)
@@ -264,7 +264,10 @@ class Session:
 
     async def _send(self, endpoint: Endpoint, request: Request) -> Response:
         headers = list(request.headers.items())
-        async with self._slots, self._open(endpoint, request, headers, self.settings.timeout_seconds) as stream:
+        async with (
+            self._connection_semaphore,
+            self._open(endpoint, request, headers, self.settings.timeout_seconds) as stream,
+        ):
             return await stream.read()
 
     @contextlib.asynccontextmanager
@@ -276,8 +279,8 @@ class Session:
         has_authorization = any(name.lower() == "authorization" for name, _ in headers)
         try:
             while True:
-                target = endpoint.locate(request)
-                pairs = headers if has_authorization else [*headers, *endpoint.authorize(target).items()]
+                target = endpoint.resolve_target(request)
+                pairs = headers if has_authorization else [*headers, *endpoint.build_auth_headers(target).items()]
                 async with self.transport.open(request, target, pairs, timeout_seconds) as stream:
                     location = next((value for name, value in stream.header_pairs if name.lower() == "location"), "")
                     is_redirect = may_follow and stream.status in REDIRECTS

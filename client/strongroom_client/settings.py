@@ -6,7 +6,7 @@ from typing import NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
 from strongroom_client.common.durations import SECOND, parse_duration
-from strongroom_client.environment import is_true, variable
+from strongroom_client.environment import get_variable, is_true
 from strongroom_client.errors import SettingsInvalid
 
 ADDRESS_DEFAULT = "https://127.0.0.1:8200"
@@ -41,23 +41,23 @@ class Settings(NamedTuple):
 def settings_from_environment(environment: Mapping[str, str]) -> Settings:
     """Read every `BAO_*`/`VAULT_*` client variable. Raises SettingsInvalid for one that cannot be parsed."""
     headers: list[tuple[str, str]] = []
-    mfa = variable(environment, "MFA")
+    mfa = get_variable(environment, "MFA")
     if mfa:
         headers.append(("X-Vault-MFA", mfa))
     return Settings(
-        address=variable(environment, "AGENT_ADDR") or variable(environment, "ADDR") or ADDRESS_DEFAULT,
-        namespace=variable(environment, "NAMESPACE"),
-        ca_cert=variable(environment, "CACERT"),
-        ca_cert_pem=variable(environment, "CACERT_BYTES"),
-        ca_path=variable(environment, "CAPATH"),
-        client_cert=variable(environment, "CLIENT_CERT"),
-        client_key=variable(environment, "CLIENT_KEY"),
-        tls_server_name=variable(environment, "TLS_SERVER_NAME"),
+        address=get_variable(environment, "AGENT_ADDR") or get_variable(environment, "ADDR") or ADDRESS_DEFAULT,
+        namespace=get_variable(environment, "NAMESPACE"),
+        ca_cert=get_variable(environment, "CACERT"),
+        ca_cert_pem=get_variable(environment, "CACERT_BYTES"),
+        ca_path=get_variable(environment, "CAPATH"),
+        client_cert=get_variable(environment, "CLIENT_CERT"),
+        client_key=get_variable(environment, "CLIENT_KEY"),
+        tls_server_name=get_variable(environment, "TLS_SERVER_NAME"),
         skip_verify=is_true(environment, "SKIP_VERIFY"),
-        timeout_seconds=_parse_timeout(variable(environment, "CLIENT_TIMEOUT")),
-        retries_max=_parse_retries(variable(environment, "MAX_RETRIES")),
-        wrap_ttl=variable(environment, "WRAP_TTL"),
-        proxy=variable(environment, "PROXY_ADDR") or variable(environment, "HTTP_PROXY"),
+        timeout_seconds=_parse_timeout(get_variable(environment, "CLIENT_TIMEOUT")),
+        retries_max=_parse_retries(get_variable(environment, "MAX_RETRIES")),
+        wrap_ttl=get_variable(environment, "WRAP_TTL"),
+        proxy=get_variable(environment, "PROXY_ADDR") or get_variable(environment, "HTTP_PROXY"),
         disable_redirects=is_true(environment, "DISABLE_REDIRECTS"),
         headers=tuple(headers),
     )

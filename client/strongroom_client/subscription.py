@@ -36,6 +36,7 @@ class WatchEntry:
     is_open: bool = False
     """Whether the server is waiting on `index` right now."""
     excluded_until: float = -math.inf
+    """The monotonic time until which watch requests omit this entry."""
     denials: int = 0
     subscriptions: list["Subscription"] = field(default_factory=list)
 
@@ -53,7 +54,8 @@ class WatchEntry:
     def mark_open(self) -> None:
         """Record that the server is waiting on `index`.
 
-        The index of a listing or a missing secret can recur, so it does not prove that a poll saw the current state.
+        After polling, the subscribers of a listing or a missing secret are notified. Such a path can change and return
+        to an earlier index, so an unchanged index does not prove that the last poll saw the current state.
         """
         was_polled, self.state, self.is_open = self.state is WatchState.POLLED, WatchState.WATCHED, True
         if was_polled and not self.is_lease and (self.index == 0 or self.name.endswith("/")):

@@ -24,10 +24,10 @@ from strongroom_client.transports.endpoint import Endpoint, check_token, follow_
 from strongroom_client.transports.sync_transport import describe_peer, open_connection
 from strongroom_client.transports.tls import create_tls_context
 
-UPLOAD_BYTES = 256 * 1024
+UPLOAD_CHUNK_BYTES = 256 * 1024
 """The chunk size for file uploads."""
 
-WRAP = "sys/wrapping/wrap"
+WRAP_PATH = "sys/wrapping/wrap"
 WRAP_TTL_DEFAULT = "5m"
 """The default wrapping TTL for `sys/wrapping/wrap`, whose response is useful only when wrapped, as in Vault."""
 
@@ -127,7 +127,9 @@ class SyncClient:
         is_wrapped: bool = True,
     ) -> Request:
         """Build a request with its URL and all its headers."""
-        wrap_ttl = self.settings.wrap_ttl or (WRAP_TTL_DEFAULT if clean_path(path) == WRAP and method != "GET" else "")
+        wrap_ttl = self.settings.wrap_ttl or (
+            WRAP_TTL_DEFAULT if clean_path(path) == WRAP_PATH and method != "GET" else ""
+        )
         return self._endpoint.build_request(method, path, body, query, self._token, wrap_ttl if is_wrapped else "")
 
     def open(
@@ -157,7 +159,7 @@ class SyncClient:
                 if upload is not None:
                     upload.seek(0)
                 response = self._open_response(redirected, upload, timeout_seconds)
-        if response.headers.get(APPROVAL_HEADER):  # the body would be taken for the download
+        if response.headers.get(APPROVAL_HEADER):  # the caller would mistake the wrapping token for the download
             response.close()
             raise ResponseInvalid(_APPROVAL_REQUIRED_MESSAGE)
         if response.status < 300:
@@ -220,11 +222,11 @@ class SyncClient:
         settings = self.settings
         if timeout_seconds > settings.timeout_seconds:
             settings = settings._replace(timeout_seconds=timeout_seconds)
-        target = self._endpoint.locate(request)
+        target = self._endpoint.resolve_target(request)
         connection, proxy_headers = open_connection(target, settings, self._load_tls)
         request_target = target.origin_form if proxy_headers is None else request.url
         headers = {
-            **self._endpoint.authorize(target),
+            **self._endpoint.build_auth_headers(target),
             **request.headers,
             **(proxy_headers or {}),
             "Connection": connection_option,
@@ -273,7 +275,7 @@ def _upload(
     headers: Mapping[str, str],
 ) -> None:
     """Upload a file. A server that rejects it may disconnect early, but its response can still be read."""
-    connection.blocksize = UPLOAD_BYTES
+    connection.blocksize = UPLOAD_CHUNK_BYTES
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):
         connection.request(method, request_target, body=upload, headers=headers)
 

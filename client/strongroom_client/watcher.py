@@ -27,7 +27,7 @@ WAIT_SECONDS: Final = 600
 IDLE_SECONDS_MAX: Final = 40.0
 """The idle timeout of a watch request. The server sends a space every 15 s as a keepalive."""
 
-STABLE_SECONDS: Final = 5.0
+BACKOFF_RESET_SECONDS: Final = 5.0
 """A watch that lasted this long resets the backoff."""
 
 _DENIED: Final = "permission denied"
@@ -216,7 +216,7 @@ class _Batch:
             else:
                 continue
             has_changes = True
-        if has_changes or (now - started_at >= STABLE_SECONDS and not result.get("ended")):
+        if has_changes or (now - started_at >= BACKOFF_RESET_SECONDS and not result.get("ended")):
             self._failures = 0
         else:
             self._back_off(started_at)
@@ -236,7 +236,7 @@ class _Batch:
 
     def _back_off(self, started_at: float, retry_after_seconds: float | None = None) -> None:
         now = self._clock.monotonic()
-        self._failures = 1 if now - started_at >= STABLE_SECONDS else self._failures + 1
+        self._failures = 1 if now - started_at >= BACKOFF_RESET_SECONDS else self._failures + 1
         delay = REQUEST_BACKOFF.compute_delay(self._failures, self._clock.random())
         self._pause(now + max(delay, retry_after_seconds or 0))
 

@@ -40,7 +40,7 @@ def list_checkpoints(directory: Path) -> dict[int, Path]:
 class Checkpointer:
     """Creates a checkpoint when the journal has grown by half the store's size.
 
-    This limits copying to two bytes per byte written. The growth must also reach `bytes_min` bytes and `entries_min`
+    This limits write amplification to 2x. The growth must also reach `bytes_min` bytes and `entries_min`
     entries. `sync_speed` tracks the journal's syncs. Use this class only on the event loop's thread.
     """
 
@@ -113,7 +113,7 @@ class Checkpointer:
             self._executor.submit(_delete_files, paths)
 
     def _compute_keep_bytes(self) -> int:
-        """Return how many bytes of the journal to retain: at most half of its size plus the free disk space."""
+        """Return how many bytes of the journal to retain: at most (journal size + free disk space) / 2."""
         if not self.history.keep_bytes:
             return 0
         return min(self.history.keep_bytes, (free_bytes(self._directory) + self._journal.size_bytes) // 2)

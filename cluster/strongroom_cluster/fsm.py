@@ -9,12 +9,13 @@ from strongroom_cluster.traces import REQUEST_TAG_PREFIX, RequestTraces
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
 
-# Maps a key prefix to the generation counter that tracks changes under it. The first matching prefix wins.
+# Maps a key prefix to its class. Each class has a generation counter, which increases when one of its keys changes.
+# The first matching prefix wins.
 GENERATION_CLASSES: Final = {
     b"sys/policy/": b"policy",
     b"core/mounts/": b"mounts",
     b"core/auth/": b"mounts",
-    # Groups affect many callers, so they are counted apart from per-caller data, which every first login changes.
+    # A group change affects many callers, so groups do not share the `identity` counter, which each first login bumps.
     b"identity/group/id/": b"groups",
     b"identity/group/parent/": b"groups",
     b"identity/": b"identity",
@@ -41,7 +42,7 @@ class StateMachine:
         self.backend = backend
         self.traces = RequestTraces()
         self.on_entry: Callable[[int, int, bytes | None], None] | None = None
-        """Receives the index, term and command of each applied entry; None as the command for a replaced store."""
+        """Receives the index, term and command of each applied entry. The command is None after a store replacement."""
         self.applied_index: int
         self.applied_term: int
         self.reload()

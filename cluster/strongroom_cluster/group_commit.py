@@ -58,12 +58,12 @@ class GroupCommit:
         self._is_command_in_flight = False  # there is at most one
         self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
-        self._is_scheduled = False
+        self._is_proposal_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
         self._expected_batch_size = 0  # writes in flight or queued when the last command completed
         self._batch_wait_seconds = 0.0  # how long the next batch may wait to reach that size
         self._failure: BaseException | None = None
-        self._last_future = WriteFuture()  # of the last queued write, which commits only if all earlier ones do
+        self._last_future = WriteFuture()  # the last queued write; it commits only if all earlier ones do
         self._last_future.resolve(0)
         self._drain_waiters: list[Callable[[], None]] = []
         self.batch_sizes = ObservationRing()  # writes in each command
@@ -139,16 +139,16 @@ class GroupCommit:
 
     def _schedule_proposal(self) -> None:
         """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
-        if self._is_scheduled:
+        if self._is_proposal_scheduled:
             return
         if len(self._queue) >= self._expected_batch_size or self._queued_bytes >= BATCH_BYTES_MAX:
-            self._is_scheduled = True
+            self._is_proposal_scheduled = True
             asyncio.get_running_loop().call_soon(self._propose_batch)
         elif self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(self._batch_wait_seconds, self._propose_batch)
 
     def _propose_batch(self) -> None:
-        self._is_scheduled = False
+        self._is_proposal_scheduled = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -17,14 +17,14 @@ TAIL_BYTES_MAX: Final = 16 << 20
 ENTRY_OVERHEAD_BYTES: Final = 64
 """Added to the size of each entry, so that a limit in bytes also limits the number of empty entries."""
 
-_OFFSETS_MAX: Final = 64
+_CACHED_OFFSETS_MAX: Final = 64
 
 
 class CommittedEntry(NamedTuple):
     """The entry with the index `log_index`.
 
     `command` is empty if the entry changes no record. It is None if the state was replaced at this index, or if only
-    the term is known: a reader can continue after such an entry, but not across it.
+    the term is known: a read can start just after such an entry, but cannot include it.
     """
 
     log_index: int
@@ -37,7 +37,7 @@ class CommittedEntry(NamedTuple):
         return ENTRY_OVERHEAD_BYTES + len(self.command or b"")
 
 
-StoredReader = Callable[[int, int, int], Awaitable[list[CommittedEntry]]]
+StoredEntryReader = Callable[[int, int, int], Awaitable[list[CommittedEntry]]]
 """Takes the first index, the last index and a size limit.
 
 Returns consecutive entries, or none if the first was compacted.
@@ -58,7 +58,7 @@ async def _read_nothing(_first: int, _last: int, _bytes_max: int) -> list[Commit
 class LogHistory:
     """The applied entries of a node's log. Nothing is cached or retained until `retain` is called."""
 
-    def __init__(self, machine: StateMachine, read_stored: StoredReader = _read_nothing) -> None:
+    def __init__(self, machine: StateMachine, read_stored: StoredEntryReader = _read_nothing) -> None:
         self.keep_bytes = 0
         """How many bytes of the log compaction must retain, beyond what recovery needs."""
         self.last_write: CommittedEntry | None = None
@@ -71,7 +71,7 @@ class LogHistory:
         self._entry_appended = asyncio.Event()
 
     @property
-    def end(self) -> CommittedEntry:
+    def last_entry(self) -> CommittedEntry:
         """Return the last applied entry."""
         index = self._machine.applied_index
         return self._tail.get(index) or CommittedEntry(index, self._machine.applied_term, None)
@@ -100,7 +100,7 @@ class LogHistory:
     async def read_entry(self, index: int) -> CommittedEntry:
         """Return an applied entry. Raises LogTruncated."""
         if index == self._machine.applied_index:
-            return self.end
+            return self.last_entry
         entry = self._tail.get(index)
         if entry is not None:
             return entry
@@ -147,7 +147,7 @@ class LogHistory:
 
 
 class JournalReader:
-    """A `StoredReader` over a journal's files. It reads on a thread while the journal is appended to and compacted."""
+    """A `StoredEntryReader` for a journal. It reads on a thread, concurrently with appends and compaction."""
 
     def __init__(
         self, journal: FileJournal, decode: Callable[[int, int, bytes], CommittedEntry] = CommittedEntry
@@ -164,7 +164,7 @@ class JournalReader:
             return []
         start = self._offsets.get((path, first), HEADER_BYTES)
         entries, offsets = await asyncio.to_thread(self._read_segment, path, start, range(first, last + 1), bytes_max)
-        if len(self._offsets) > _OFFSETS_MAX:
+        if len(self._offsets) > _CACHED_OFFSETS_MAX:
             self._offsets.clear()
         self._offsets |= {(path, index): offset for index, offset in offsets.items()}
         return entries

@@ -16,7 +16,7 @@ from strongroom_cluster.segment import (
     HEADER_BYTES,
     Segment,
     build_segment_header,
-    parse_name_index,
+    parse_file_name_index,
     read_first_index,
     segment_path,
     zero_segment_tail,
@@ -342,7 +342,7 @@ class FileJournal:
             temporary_path.unlink()
         paths = sorted(self._directory.glob("*.log"))
         for path, next_path in zip_longest(paths, paths[1:]):
-            last = parse_name_index(next_path) - 1 if next_path else 0
+            last = parse_file_name_index(next_path) - 1 if next_path else 0
             if next_path is not None and last <= trusted_index:
                 self._register_segment_unverified(path, last)
             else:

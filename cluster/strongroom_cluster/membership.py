@@ -38,7 +38,7 @@ class Members:
     """Node IDs and their cluster addresses. Learners receive the log but do not vote.
 
     `generation` increases with each quorum recovery by an operator; ordinary changes preserve it. `format` is
-    the latest log and store format that all members read. It never decreases, because data written in that format
+    the latest log and store format that all members can read. It never decreases, because data written in that format
     remains.
     """
 
@@ -113,7 +113,7 @@ def find_common_format(members: Members, name: str, connected: Mapping[str, int]
     """Return the latest format that all members are known to read. The local node, `name`, reads `LATEST_FORMAT`.
 
     `connected` maps peers to the format that they read. A disconnected member may return with an older version, so it
-    is assumed to read only the current format.
+    is assumed to read nothing newer than `members.format`.
     """
     peers = members.addresses.keys() - {name}
     return max(members.format, min((connected.get(other, OLDEST_FORMAT) for other in peers), default=LATEST_FORMAT))

@@ -20,10 +20,10 @@ APPLIED_POLL_SECONDS: Final = 0.01
 class MirrorLog:
     """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
-    `request_index` returns the writer's era once the writer has obtained a read index, or raises ProposalRejected.
-    `get_standalone_era` returns the era in which no such call is needed because no other node can acknowledge writes,
-    or -1. An era is trusted only if `request_index` has confirmed it since the file was opened; otherwise it may belong
-    to another file.
+    The *era* counts how often the writer's whole store was replaced. `request_writer_era` returns the writer's era
+    once the writer has obtained a read index, or raises ProposalRejected. `get_standalone_era` returns the era in
+    which no such call is needed because no other node can acknowledge writes, or -1. An era is trusted only if
+    `request_writer_era` has confirmed it since the file was opened; otherwise it may belong to another file.
     """
 
     is_active = False
@@ -33,7 +33,10 @@ class MirrorLog:
     is_behind = False
 
     def __init__(
-        self, backend: LMDBBackend, request_index: Callable[[], Awaitable[int]], get_standalone_era: Callable[[], int]
+        self,
+        backend: LMDBBackend,
+        request_writer_era: Callable[[], Awaitable[int]],
+        get_standalone_era: Callable[[], int],
     ) -> None:
         self.era = -1
         self.on_applied: list[Callable[[], None]] = []
@@ -42,7 +45,7 @@ class MirrorLog:
         self._machine = StateMachine(backend)
         self._epoch = backend.epoch
         self._reopen_lock = asyncio.Lock()
-        self._request_index = request_index
+        self._request_writer_era = request_writer_era
         self._get_standalone_era = get_standalone_era
 
     @property
@@ -65,14 +68,14 @@ class MirrorLog:
 
         A reopened file is trusted only if the writer reports the same era before and after it was opened.
         """
-        writer_era = await self._request_index()
+        writer_era = await self._request_writer_era()
         if writer_era == self.era:
             return
         async with self._reopen_lock:
             while writer_era != self.era:
                 self.era = -1  # requests in progress may mix two states
                 self._backend.reopen()
-                previous_era, writer_era = writer_era, await self._request_index()
+                previous_era, writer_era = writer_era, await self._request_writer_era()
                 if writer_era == previous_era:
                     self.era = writer_era
                     self.poll_changes()
@@ -123,13 +126,13 @@ class MirrorStore:
     def __init__(
         self,
         directory: Path,
-        request_index: Callable[[], Awaitable[int]],
+        request_writer_era: Callable[[], Awaitable[int]],
         get_standalone_era: Callable[[], int],
         clock: Callable[[], float] = time.time,
     ) -> None:
         """Map the live store in `directory`. Raises StoreCorrupt."""
         self.backend = LMDBBackend(directory, read_only=True)
-        self.log = MirrorLog(self.backend, request_index, get_standalone_era)
+        self.log = MirrorLog(self.backend, request_writer_era, get_standalone_era)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)
 
     @property

@@ -23,7 +23,8 @@ FORMAT: Final = 1
 IMPORTED_FORMAT: Final = 2
 """The format of a directory that a takeover or migration has filled. Its layout is the same.
 
-The state may be on hold. Releases that read only format 1 would ignore the hold, and revoke and rotate credentials.
+The imported state may be on hold: it must change no external system until it is activated. Releases that read only
+format 1 would ignore the hold, and revoke and rotate credentials.
 """
 
 IMPORT_DIRECTORY: Final = "unfinished-import"
@@ -36,7 +37,7 @@ _BOOT_ID_PATH: Final = Path("/proc/sys/kernel/random/boot_id")
 class StateMarker:
     """The state file left by the last process that opened the store."""
 
-    boot: str
+    boot: str  # the machine's boot ID
     is_clean: bool
     format: int = FORMAT
 
@@ -55,27 +56,28 @@ class StoreSource(Enum):
 
 
 def choose_store_source(
-    marker: StateMarker | None, boot_id: str, checkpoint: int | None, *, has_live_store: bool, journal_first: int | None
+    marker: StateMarker | None, boot_id: str, checkpoint: int | None, *, has_live_store: bool, journal_start: int | None
 ) -> StoreSource:
-    """Choose the source of the live store. `journal_first` is None without a journal. Raises StoreCorrupt.
+    """Choose the source of the live store. Raises StoreCorrupt.
 
+    `journal_start` is the journal's first index, or None without a journal.
     `boot_id` is the machine's boot ID. If it is empty, only a cleanly closed store is trusted.
     """
     if has_live_store and marker is not None and marker.is_store_intact(boot_id):
         return StoreSource.LIVE
     if checkpoint is not None:
-        if journal_first is not None and journal_first > checkpoint + 1:
+        if journal_start is not None and journal_start > checkpoint + 1:
             raise StoreCorrupt(
-                f"the journal begins at {journal_first}, after the checkpoint at {checkpoint}: {_CORRUPTION_ADVICE}"
+                f"the journal begins at {journal_start}, after the checkpoint at {checkpoint}: {_CORRUPTION_ADVICE}"
             )
         return StoreSource.CHECKPOINT
-    if journal_first is None:
+    if journal_start is None:
         if has_live_store or marker is not None:
             raise StoreCorrupt(f"the store was not closed cleanly, and there is no journal: {_CORRUPTION_ADVICE}")
         return StoreSource.FRESH
-    if journal_first != 1:
+    if journal_start != 1:
         raise StoreCorrupt(
-            f"the journal begins at {journal_first} and there is no checkpoint before it: {_CORRUPTION_ADVICE}"
+            f"the journal begins at {journal_start} and there is no checkpoint before it: {_CORRUPTION_ADVICE}"
         )
     return StoreSource.JOURNAL
 
@@ -118,7 +120,7 @@ class StoreDirectory:
         latest_checkpoint = max(list_checkpoints(self.path), default=None)
         has_live_store = (self.live / DATA_FILE).exists()
         source = choose_store_source(
-            marker, read_boot_id(), latest_checkpoint, has_live_store=has_live_store, journal_first=first_index
+            marker, read_boot_id(), latest_checkpoint, has_live_store=has_live_store, journal_start=first_index
         )
         if source is not StoreSource.LIVE:
             self._rebuild_live_store(

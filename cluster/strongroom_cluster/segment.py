@@ -37,15 +37,15 @@ class Segment:
     size: int
 
 
-def build_segment_header(first: int) -> bytes:
-    """Build the header of the segment that starts at index `first`."""
-    header_fields = _HEADER_FIELDS.pack(MAGIC, FORMAT, first)
+def build_segment_header(first_index: int) -> bytes:
+    """Build the header of the segment that starts at `first_index`."""
+    header_fields = _HEADER_FIELDS.pack(MAGIC, FORMAT, first_index)
     return header_fields + _CRC.pack(crc32(header_fields))
 
 
-def segment_path(directory: Path, first: int) -> Path:
-    """Return the path of the segment that starts at index `first`."""
-    return directory / f"{first:020d}.log"
+def segment_path(directory: Path, first_index: int) -> Path:
+    """Return the path of the segment that starts at `first_index`."""
+    return directory / f"{first_index:020d}.log"
 
 
 def read_first_index(path: Path, buffer: bytes) -> int:
@@ -54,15 +54,15 @@ def read_first_index(path: Path, buffer: bytes) -> int:
         len(buffer) >= HEADER_BYTES
         and crc32(buffer[: _HEADER_FIELDS.size]) == _CRC.unpack_from(buffer, _HEADER_FIELDS.size)[0]
     ):
-        magic, version, first = _HEADER_FIELDS.unpack_from(buffer)
-        if magic == MAGIC and version == FORMAT and path.stem == f"{first:020d}":
-            return int(first)
+        magic, version, first_index = _HEADER_FIELDS.unpack_from(buffer)
+        if magic == MAGIC and version == FORMAT and path.stem == f"{first_index:020d}":
+            return int(first_index)
     raise JournalCorrupt(
         f"{path}: the segment header at offset 0 is corrupt or has another format: {CORRUPTION_ADVICE}"
     )
 
 
-def parse_name_index(path: Path) -> int:
+def parse_file_name_index(path: Path) -> int:
     """Parse the index in a segment's file name. Raises JournalCorrupt for an invalid name."""
     if not (path.stem.isascii() and path.stem.isdecimal()):
         raise JournalCorrupt(f"{path} is not a journal segment; move it out of the directory")

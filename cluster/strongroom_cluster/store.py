@@ -143,9 +143,9 @@ def open_store(
     stop. Raises StoreLocked, or StoreCorrupt with the file name and the remedy.
     """
     if path is None:
-        memory = InmemBackend()
-        machine = StateMachine(memory)
-        return LocalStore(memory, LocalLog(MemoryJournal(), machine, on_failure), LogHistory(machine), clock)
+        inmem_backend = InmemBackend()
+        machine = StateMachine(inmem_backend)
+        return LocalStore(inmem_backend, LocalLog(MemoryJournal(), machine, on_failure), LogHistory(machine), clock)
     directory = StoreDirectory(path)
     try:
         backend, journal = _open_files(directory)
@@ -170,13 +170,13 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
     if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt, not new.
         FileJournal(directory.journal, create=True).close()
-    with ExitStack() as undo:
+    with ExitStack() as cleanup:
         backend = LMDBBackend(directory.live)
-        undo.callback(backend.close)
+        cleanup.callback(backend.close)
         applied_index = StateMachine(backend).applied_index
         trusted_index = applied_index if source is StoreSource.LIVE else 0
         journal = FileJournal(directory.journal, trusted_index=trusted_index, rewrite=not was_clean)
-        undo.callback(journal.close)
+        cleanup.callback(journal.close)
         if journal.last_index < applied_index:
             raise StoreCorrupt(
                 f"{directory.journal} ends at {journal.last_index}, but {directory.live} has applied"
@@ -184,5 +184,5 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
                 " missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
             )
         directory.write_marker(is_clean=False)
-        undo.pop_all()
+        cleanup.pop_all()
     return backend, journal

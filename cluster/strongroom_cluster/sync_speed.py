@@ -25,9 +25,9 @@ class SyncSpeed:
         """Return whether the next sync should run on a thread."""
         return self.is_checkpointing or self._total_seconds > MEAN_SECONDS_MAX * WINDOW_SYNCS
 
-    def record_sync(self, seconds: float) -> None:
+    def record_sync(self, duration_seconds: float) -> None:
         """Record the duration of a sync."""
         if len(self._durations) == WINDOW_SYNCS:
             self._total_seconds -= self._durations[0]
-        self._durations.append(seconds)
-        self._total_seconds += seconds
+        self._durations.append(duration_seconds)
+        self._total_seconds += duration_seconds

@@ -4,8 +4,8 @@ The active node tags each transaction of a forwarded request with a final operat
 that never exists and that contains the request ID. This changes no store, on any version, and persists nothing. The
 standby sees the tag when it applies the entry.
 
-Each leadership starts with an entry of its own, and no entry of an earlier leader follows that entry. So once this node
-has applied the start of a later leadership, it has seen everything that the request will ever write.
+Each leader starts its term with a no-op entry, and no entry of an earlier leader follows that entry. So once this node
+has applied the first entry of a later term, it has seen everything that the request will ever write.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ REQUEST_TAG_PREFIX: Final = b"request/\x00"
 """The prefix of the keys that tag a request. No real key contains NUL after its first byte."""
 
 FIRST_TAGGING_FORMAT: Final = 2
-"""The first format whose active nodes tag requests. Until all members support it, a missing tag proves nothing."""
+"""The first format version that tags requests. Until all members support it, a missing tag proves nothing."""
 
 
 def build_request_tag(request_id: str, count: int) -> Operation:
@@ -45,7 +45,7 @@ class RequestTraces:
         self._active_term = 0
 
     def start_trace(self, request_id: str, active_term: int) -> None:
-        """Start tracing a request. A leadership that started after `active_term` never executes it."""
+        """Start tracing a request. No leader of a term after `active_term` executes it."""
         self._traces[request_id.encode()] = _Trace(active_term, [])
 
     def stop_trace(self, request_id: str) -> None:
@@ -60,7 +60,7 @@ class RequestTraces:
     # Called by the state machine
 
     def on_new_leader(self, term: int) -> None:
-        """Record that the first entry of a new leadership was applied."""
+        """Record that a new leader's first entry was applied."""
         self._active_term = term
 
     def record_applied(self, index: int, keys: Sequence[bytes | None]) -> None:

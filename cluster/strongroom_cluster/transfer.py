@@ -24,7 +24,7 @@ _BATCH_RECORDS: Final = 256
 _BATCH_BYTES: Final = 4 << 20
 _IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
 _IMPORT_NAME_PREFIXES: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
-"""The prefixes of the file names that an import creates before its marker."""
+"""The prefixes of the file names that an import creates before it writes the state marker."""
 
 _NODE_RECORDS_PREFIX: Final = b"core/raft/nodes/"
 """The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
@@ -88,12 +88,12 @@ def require_empty_directory(path: Path) -> None:
     if not path.exists():
         return
     names = {entry.name for entry in path.iterdir()} - _IGNORED_FILES.union(_list_unfinished_import(path))
-    if listed := ", ".join(sorted(names)[:5]):
-        raise TransferRejected(f"{path} is not empty: it contains {listed}; specify an empty directory")
+    if sample_names := ", ".join(sorted(names)[:5]):
+        raise TransferRejected(f"{path} is not empty: it contains {sample_names}; specify an empty directory")
 
 
 def _list_unfinished_import(path: Path) -> list[str]:
-    """List the files that an unfinished import has left. `IMPORT_DIRECTORY` marks them as such, so it is last."""
+    """List an unfinished import's files in deletion order. `IMPORT_DIRECTORY`, which identifies them, is last."""
     names = [entry.name for entry in path.iterdir() if entry.name.startswith(_IMPORT_NAME_PREFIXES)]
     return sorted(names, key=lambda name: name == IMPORT_DIRECTORY) if has_unfinished_import(path) else []
 

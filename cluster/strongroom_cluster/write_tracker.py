@@ -20,9 +20,10 @@ from strongroom_storage.write_future import WriteFuture
 
 
 class RequestWrites(msgspec.Struct):
-    """The writes of one request. `index` is that of its latest committed write, or 0.
+    """The writes of one request. `index` is the log index of its latest committed write, or 0.
 
-    `era` is the log's era when the request started. If the era changes, everything that the request read is stale.
+    `era` is how often the whole store had been replaced, as by a restore, when the request started. If that count
+    changes, everything that the request read is stale.
     """
 
     era: int = 0

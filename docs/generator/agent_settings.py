@@ -58,7 +58,7 @@ def build_template_sections() -> Iterator[str]:
     yield "### `exec` in `template`"
     yield "The older form is `command` and `command_timeout` in the template itself."
     yield format_settings(schema.CommandConfig)
-    yield f"Accepted without effect: {format_names(templates._COMMAND_IGNORED)}."
+    yield f"Accepted without effect: {format_names(templates._IGNORED_COMMAND_SETTINGS)}."
     yield "### `env` in a template's `exec`"
     yield format_settings(schema.CommandEnvironment)
     yield "## `template_config`"
@@ -66,7 +66,7 @@ def build_template_sections() -> Iterator[str]:
     yield "## `env_template`"
     yield (
         "The label names an environment variable of the program in `exec`. The block takes the settings of `template`,"
-        f" except {format_names(sorted(templates._FILE_ONLY))}."
+        f" except {format_names(sorted(templates._FILE_TEMPLATE_SETTINGS))}."
     )
     yield "## `exec`"
     yield format_settings(schema.ExecConfig)

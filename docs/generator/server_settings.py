@@ -84,10 +84,10 @@ def build_storage_sections() -> Iterator[str]:
     yield format_settings(storage.RetryJoin)
     yield '## `storage "postgresql"`'
     yield "See [PostgreSQL storage](../operations/database-storage.md)."
-    yield format_parameters(storage._PARAMETERS["postgresql"], storage.DATABASE_LOGINS["postgresql"])
+    yield format_parameters(storage._PARAMETERS["postgresql"], storage.DATABASE_CREDENTIAL_VARIABLES["postgresql"])
     yield '## `storage "mysql"`'
     yield "See [MySQL storage](../operations/database-storage.md#mysql)."
-    yield format_parameters(storage._PARAMETERS["mysql"], storage.DATABASE_LOGINS["mysql"])
+    yield format_parameters(storage._PARAMETERS["mysql"], storage.DATABASE_CREDENTIAL_VARIABLES["mysql"])
     yield (
         '`ha_storage "consul"` needs one of these two. It takes the settings of `service_registration "consul"`,'
         " but registers no service."

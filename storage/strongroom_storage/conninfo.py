@@ -34,7 +34,7 @@ _DRIVER_OPTIONS: Final = frozenset({
     "gsslib", "krbsrvname", "passfile", "service", "servicefile", "ssl_max_protocol_version",
     "ssl_min_protocol_version", "sslcert", "sslcrl", "sslkey", "sslnegotiation", "sslpassword", "sslrootcert",
 })  # fmt: skip
-_REQUIREMENTS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
+_UNENFORCEABLE_PARAMETERS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
     "channel_binding": (("disable", "prefer"), "use channel_binding=prefer with sslmode=verify-full"),
     "gssencmode": (("disable", "prefer"), "use gssencmode=prefer with sslmode=verify-full"),
     "hostaddr": ((), "put the address in host"),
@@ -46,7 +46,7 @@ _REQUIREMENTS: Final[Mapping[str, tuple[tuple[str, ...], str]]] = {
 }
 """Parameters that asyncpg cannot enforce, each with its accepted values and the hint in the error for other values."""
 _TARGET_PARAMETERS: Final = frozenset({"dbname", "host", "password", "port", "sslmode", "user"})
-_CLIENT_PARAMETERS: Final = IGNORED_PARAMETERS | _DRIVER_OPTIONS | _REQUIREMENTS.keys() | _TARGET_PARAMETERS
+_CLIENT_PARAMETERS: Final = IGNORED_PARAMETERS | _DRIVER_OPTIONS | _UNENFORCEABLE_PARAMETERS.keys() | _TARGET_PARAMETERS
 
 _URL: Final = re.compile(
     r"\s*postgres(?:ql)?://(?:(?P<user>[^/?:]*)(?::(?P<password>[^/?]*))?@)?(?P<hosts>[^/?@]*)"
@@ -56,7 +56,7 @@ _URL: Final = re.compile(
 _QUERY_ITEM: Final = re.compile(r"(?=[^&])([^&=]*)(?:=([^&]*))?")
 _KEYWORD: Final = re.compile(r"\s*+([\w.]++)\s*+=\s*+")
 _VALUE: Final = re.compile(r"'((?:\\.|[^'\\])*+)'|(?!')((?:\\.?|[^\s\\])*+)", re.DOTALL | re.ASCII)
-_EMPTY_BEFORE_NEXT: Final = re.compile(r"=\s++[\w.]++=")
+_EMPTY_VALUE_BEFORE_KEYWORD: Final = re.compile(r"=\s++[\w.]++=")
 _DOUBLE_QUOTED: Final = re.compile(r'"((?:\\.|[^"\\])*+)"(?!\S)', re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.?)", re.DOTALL)
 _QUOTED_ESCAPES: Final = {quote: re.compile(rf"\\([\\{quote}])") for quote in "'\""}
@@ -127,10 +127,10 @@ def resolve_parameters(parameters: Mapping[str, str], *, strict: bool = False) -
     if sslmode and sslmode not in SSL_MODES:
         raise ConninfoInvalid(f"sslmode must be one of {', '.join(SSL_MODES)}")
     if parameters.get("sslrootcert") == SYSTEM_CAS:
-        sslmode = "verify-full"  # a public CA certifies any domain's owner, so only the name proves anything
+        sslmode = "verify-full"  # a public CA issues certificates to anyone, so the host name must be verified
     unsupported = [
         f"connection_url requires {name}, which is not supported: {hint}"
-        for name, (accepted_values, hint) in _REQUIREMENTS.items()
+        for name, (accepted_values, hint) in _UNENFORCEABLE_PARAMETERS.items()
         if name in parameters and parameters[name] not in accepted_values
     ]
     return Conninfo(
@@ -217,7 +217,7 @@ def _tokenize_keywords(text: str, *, shell_quoting: bool) -> Iterator[_Token]:
                 "connection_url must be a URL (postgresql://user:password@host:5432/database)"
                 " or a list of keyword=value pairs"
             )
-        if shell_quoting and _EMPTY_BEFORE_NEXT.match(text, keyword.end(1)):
+        if shell_quoting and _EMPTY_VALUE_BEFORE_KEYWORD.match(text, keyword.end(1)):
             position = keyword.end()
             continue
         value = _DOUBLE_QUOTED.match(text, keyword.end()) if shell_quoting else None

@@ -25,7 +25,7 @@ FLAGS_ROOT: Final = 2
 # Internal keys start with NUL, which is forbidden in callers' keys.
 RESERVED: Final = b"\x00"
 APPLIED_KEY: Final = b"\x00applied"  # index (8) | term (8) of the last applied command
-GENERATION_PREFIX: Final = b"\x00generation/"  # + name of the path class: its change counter (8)
+GENERATION_PREFIX: Final = b"\x00generation/"  # + a path class, such as "policy": its change counter (8)
 
 TENANT_PREFIX: Final = "ns/"  # + the ID of a namespace: its records, in the same layout as root's at the top level
 

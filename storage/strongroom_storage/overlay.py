@@ -24,7 +24,7 @@ class Overlay:
         self.values[key] = value
         self._writers[key] = writer
 
-    def remove_writer(self, keys: Iterable[bytes], writer: int) -> None:
+    def remove_transaction_writes(self, keys: Iterable[bytes], writer: int) -> None:
         """Remove the entries of `writer`, except those that a later writer has overwritten."""
         writers = self._writers
         for key in keys:

@@ -15,7 +15,7 @@ _ENTRY_OVERHEAD_BYTES: Final = 1024
 _DECODED_BYTES_PER_BYTE: Final = 8
 """An object's memory is estimated from its record. Short strings and parsed policies grow by about this factor."""
 
-Decoded = tuple[str, bytes, Callable[[bytes], Any], Any]
+DecodedWrite = tuple[str, bytes, Callable[[bytes], Any], Any]
 """A path, the value written to it, a decoder, and the decoded object."""
 
 _NO_EPOCH: Final = -1

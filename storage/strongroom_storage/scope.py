@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from strongroom_storage.barrier.barrier import Barrier
     from strongroom_storage.transaction import Transaction
 
-CHANGE_MARKERS: Final = "changed/"
+CHANGE_MARKER_PREFIX: Final = "changed/"
 """The prefix of the empty records whose indexes are the generations of a `PrefixScope`."""
 
 _INDEX_BITS: Final = 64
@@ -24,7 +24,7 @@ class EpochSource(Protocol):
 
 
 class Scope(Protocol):
-    """Views and generations of a part of the store. The barrier is the scope of the whole store."""
+    """Views and generations (change counters) of a part of the store. The barrier is the scope of the whole store."""
 
     @property
     def backend(self) -> EpochSource:
@@ -65,12 +65,12 @@ class PrefixScope:
         cached = self._generations.get(name)
         if cached is not None and cached[0] == epoch:
             return cached[1]
-        generation = self._barrier.root_view.index_of(self._prefix + CHANGE_MARKERS + name)
+        generation = self._barrier.root_view.index_of(self._prefix + CHANGE_MARKER_PREFIX + name)
         if generation:  # a restored marker may have the index of the one that it replaces
-            generation += self._barrier.keys.replacements << _INDEX_BITS
+            generation += self._barrier.keys.store_replacement_count << _INDEX_BITS
         self._generations[name] = (epoch, generation)
         return generation
 
     def mark_changed(self, tx: "Transaction", name: str) -> None:
         """Start a new generation of a class of paths when the transaction is applied."""
-        tx.at(self.view(CHANGE_MARKERS)).put(name, b"")
+        tx.at(self.view(CHANGE_MARKER_PREFIX)).put(name, b"")

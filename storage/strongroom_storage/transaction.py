@@ -17,7 +17,7 @@ from strongroom_storage.entry import (
 )
 from strongroom_storage.errors import TransactionClosed, ValueTooLarge
 from strongroom_storage.overlay import Overlay, merge_seekers
-from strongroom_storage.record_cache import Decoded
+from strongroom_storage.record_cache import DecodedWrite
 from strongroom_storage.write_future import WriteFuture
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class _TransactionState:
 
     def __init__(self) -> None:
         self.writes = Overlay()
-        self.decoded: list[Decoded] = []
+        self.decoded: list[DecodedWrite] = []
         self.size_bytes = 0
         self.is_open = self.has_tenant_keys = False
         self.write_future: WriteFuture | None = None
@@ -82,7 +82,7 @@ class Transaction:
             state.write_future = self._barrier.submit(state.writes.values, state.decoded)
 
     def _run_tenant_write_hooks(self) -> None:
-        """Let the barrier's hook add its records, or reject the whole transaction."""
+        """Run the barrier's hooks, which may add records or raise to reject the whole transaction."""
         try:
             self._barrier.run_tenant_write_hooks(Transaction(self._barrier, "", self._state))
         except BaseException:

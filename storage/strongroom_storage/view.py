@@ -18,7 +18,7 @@ T = TypeVar("T")
 class DecodedRecord(NamedTuple, Generic[T]):
     """A decoded value with the index of its last change, `changed`.
 
-    `store` counts replacements of the entire store, because a restored record may reuse another record's index.
+    `store` is how often the entire store has been replaced: a restored record may reuse another record's index.
     """
 
     store: int
@@ -152,7 +152,7 @@ class StorageView:
         Unchanged entries are reused from `known`, a previous result, which is much cheaper than decoding them.
         """
         self._barrier.require_unsealed()
-        store, loaded_records = self._barrier.keys.replacements, {}
+        store, loaded_records = self._barrier.keys.store_replacement_count, {}
         start = listing.encode_page_start(self.prefix, folder, "")[0]
         for path, index in listing.map_record_indexes(self._backend.scan_records, start).items():
             entry = known.get(path)
@@ -169,7 +169,8 @@ class StorageView:
         self._barrier.require_unsealed()
         start = listing.encode_page_start(self.prefix, folder, "")[0]
         state = PrefixState(
-            self._barrier.keys.replacements, listing.map_raw_record_indexes(self._backend.scan_records, start)
+            self._barrier.keys.store_replacement_count,
+            listing.map_raw_record_indexes(self._backend.scan_records, start),
         )
         if before is not None and before.store == state.store:
             changed = {key for key, _ in state.indexes.items() ^ before.indexes.items()}

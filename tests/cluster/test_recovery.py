@@ -14,7 +14,7 @@ CLEAN_BEFORE, POWER_LOST = StateMarker("another boot", is_clean=True), StateMark
 
 
 @pytest.mark.parametrize(
-    ("marker", "checkpoint", "has_live", "journal_first", "expected"),
+    ("marker", "checkpoint", "has_live", "journal_start", "expected"),
     [
         (None, None, False, None, StoreSource.FRESH),
         (KILLED, None, True, 1, StoreSource.LIVE),
@@ -37,14 +37,14 @@ CLEAN_BEFORE, POWER_LOST = StateMarker("another boot", is_clean=True), StateMark
     ],
 )
 def test_store_source_depends_on_marker_checkpoint_and_journal(
-    marker: StateMarker | None, checkpoint: int | None, has_live: bool, journal_first: int | None, expected: object
+    marker: StateMarker | None, checkpoint: int | None, has_live: bool, journal_start: int | None, expected: object
 ) -> None:
     if expected is StoreCorrupt:
         with pytest.raises(StoreCorrupt, match="restore"):
-            choose_store_source(marker, BOOT, checkpoint, has_live_store=has_live, journal_first=journal_first)
+            choose_store_source(marker, BOOT, checkpoint, has_live_store=has_live, journal_start=journal_start)
     else:
         assert (
-            choose_store_source(marker, BOOT, checkpoint, has_live_store=has_live, journal_first=journal_first)
+            choose_store_source(marker, BOOT, checkpoint, has_live_store=has_live, journal_start=journal_start)
             is expected
         )
 
@@ -53,7 +53,7 @@ def test_live_store_is_trusted_only_after_a_clean_shutdown_or_in_the_same_boot()
     markers = (None, KILLED, CLEAN, CLEAN_BEFORE, POWER_LOST, StateMarker("", is_clean=False))
     for marker, checkpoint, first, boot in itertools.product(markers, (None, 5), (None, 1, 9), (BOOT, "")):
         try:
-            source = choose_store_source(marker, boot, checkpoint, has_live_store=True, journal_first=first)
+            source = choose_store_source(marker, boot, checkpoint, has_live_store=True, journal_start=first)
         except StoreCorrupt:
             continue
         if source is StoreSource.LIVE:

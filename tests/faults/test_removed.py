@@ -7,7 +7,7 @@ import pytest
 from support.harness.clusters.cluster import running_cluster
 
 # The leader replicates to a removed node for this long, which would inform it through the log.
-REPLICATION_SECONDS = 11
+REPLICATION_DELAY_SECONDS_MAX = 11
 
 
 @pytest.mark.slow
@@ -19,7 +19,9 @@ def test_node_removed_while_down_reports_its_removal_and_rejects_requests(tmp_pa
         cluster.kill(removed)
         cluster.root(leader, "POST", "sys/storage/raft/remove-peer", {"server_id": removed.name})
         removed_at = time.monotonic()
-        cluster.wait(lambda: time.monotonic() > removed_at + REPLICATION_SECONDS, "the leader stops replicating to it")
+        cluster.wait(
+            lambda: time.monotonic() > removed_at + REPLICATION_DELAY_SECONDS_MAX, "the leader stops replicating to it"
+        )
         cluster.start(removed, joins=False)
         cluster.wait(lambda: cluster.health(removed) == 530, "it says that it was removed")
         health = removed.request("GET", "sys/health")

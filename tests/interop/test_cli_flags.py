@@ -56,18 +56,18 @@ def read_vault_flags(words, home) -> dict[str, bool]:
 
 @pytest.mark.timeout(300)
 def test_every_flag_of_vault_is_declared_or_a_listed_exception(tmp_path):
-    missing, placeholders, compared = [], set(), 0
+    missing, compatibility_flags, compared = [], set(), 0
     for words, command in list_commands():
         ours = {name: flag for flag in command.list_flags() for name in (flag.name, *flag.aliases)}
         for name, takes_value in read_vault_flags(words, tmp_path).items():
             compared += 1
             if name not in ours or (ours[name].kind not in {"bool", "*bool"}) != takes_value:
                 missing.append(f"{' '.join(words)} -{name}")
-            elif ours[name].placeholder:
-                placeholders.add(name)
+            elif ours[name].compatibility:
+                compatibility_flags.add(name)
     assert compared > 1500
     assert missing == []
-    assert placeholders == set(EXCEPTIONS)
+    assert compatibility_flags == set(EXCEPTIONS)
 
 
 def test_vaults_mfa_flag_satisfies_mfa_methods(dev_server, unique, tmp_path):

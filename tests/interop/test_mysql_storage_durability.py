@@ -119,7 +119,7 @@ async def test_semisynchronous_primary_without_its_replica_serves_no_request(tmp
 async def test_read_is_rejected_once_an_idle_primary_turns_semisynchronous_without_a_replica(
     tmp_path, kind, monkeypatch
 ):
-    monkeypatch.setattr("strongroom_cluster.mysql.connection.PROFILE_SECONDS_MAX", 0)
+    monkeypatch.setattr("strongroom_cluster.mysql.connection.PROFILE_CACHE_TTL_SECONDS", 0)
     with running_semisync_pair(kind) as (primary, replica, prefix):
         nodes = DatabaseHarness(tmp_path, primary.url)
         primary.sql(f"SET GLOBAL {prefix}_enabled = OFF, {prefix}_timeout = 4294967295")

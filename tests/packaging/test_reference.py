@@ -18,7 +18,7 @@ from strongroom_node.config.listener import ListenerProfiling
 from strongroom_node.config.load import _LOCKOUT_PARAMETERS
 from strongroom_node.config.seal import _SETTING_NAMES
 from strongroom_node.config.storage import CONSUL_PARAMETERS
-from strongroom_node.identity.lockout import LockoutRule
+from strongroom_node.identity.lockout import LockoutSettings
 from strongroom_node.registration import consul, lock
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.sdk.fields import Text
@@ -34,7 +34,7 @@ def test_generated_pages_are_current() -> None:
 def test_cli_reference_lists_every_variable_that_the_cli_reads() -> None:
     package = DOCS.parent / "node" / "strongroom_node"
     source = "\n".join(path.read_text() for name in ("cli", "client") for path in (package / name).rglob("*.py"))
-    variables = set(re.findall(r'\b(?:variable|is_true)\([\w.]+, "(\w+)"\)', source))
+    variables = set(re.findall(r'\b(?:get_variable|is_true)\([\w.]+, "(\w+)"\)', source))
     listed = set(re.findall(r"^\| `VAULT_(\w+)`", (DOCS / "reference/cli.md").read_text(), re.MULTILINE))
     assert variables
     assert not variables - listed
@@ -86,9 +86,9 @@ def test_handwritten_pages_name_every_setting_of_the_seals_and_audit_devices() -
 
 
 def test_documented_defaults_match_the_code() -> None:
-    lockout = LockoutRule()
+    lockout = LockoutSettings()
     phrases = [
-        (CONSUL_PARAMETERS["address"], f"`{create_consul_agent({}, {}).base.removeprefix('http://')}` by default"),
+        (CONSUL_PARAMETERS["address"], f"`{create_consul_agent({}, {}).base_url.removeprefix('http://')}` by default"),
         (
             CONSUL_PARAMETERS["session_ttl"],
             f"{lock.SESSION_TTL_SECONDS:g}s by default, and at least {lock.SESSION_TTL_SECONDS_MIN:g}s",

@@ -21,7 +21,7 @@ class SimMark:
     def load(self) -> tuple[LogEnd, int]:
         return self.end, self.term
 
-    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, should_sync: bool = False) -> None:
         self.end = end
 
     def save_term(self, term: int) -> None:
@@ -199,7 +199,7 @@ class Reader:
 
 class Writer:
     def __init__(self, machine: SimMachine, index: int, term: int) -> None:
-        self.index, self.term, self.offset, self.stored = index, term, 0, 0
+        self.index, self.term, self.offset, self.stored_bytes = index, term, 0, 0
         self.failure: StoreFull | None = None
         self._machine = machine
         self._data = b""
@@ -212,7 +212,7 @@ class Writer:
         self._machine.finish_later(lambda: self._mark_stored(len(data), stored))
 
     def _mark_stored(self, size: int, stored: Any) -> None:
-        self.stored += size
+        self.stored_bytes += size
         stored()
 
     def finish(self, done: Any) -> None:

@@ -55,7 +55,7 @@ class Replacement:
                 require_replaceable(
                     leader.configuration.list_peers(),
                     node.name,
-                    absent_after_seconds=0.4,
+                    replaceable_after_seconds=0.4,
                     responsive_within_seconds=0.2,
                 )
             leader.change_members(members.without(node.name), self._world.changed)

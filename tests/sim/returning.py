@@ -8,7 +8,7 @@ import msgpack
 from sim.world import Plan, World
 
 from strongroom_cluster.raft import messages as wire
-from strongroom_cluster.raft.log_matching import Corrections
+from strongroom_cluster.raft.log_matching import SyncObjFixes
 
 NEVER = 1e9
 
@@ -16,11 +16,11 @@ NEVER = 1e9
 class ReturningLeader(World):
     """Five nodes with seeded delays, which determine the leader and the slow node."""
 
-    def __init__(self, seed: int, corrections: Corrections) -> None:
+    def __init__(self, seed: int, syncobj_fixes: SyncObjFixes) -> None:
         plan = Plan(
             nodes=5, drop=0, duplicate=0, delay_mean=0.002, delay_long=0, sync_mean=0.0005, sync_slow=0,
             crash_every=NEVER, die_at_point=0, partition_every=NEVER, change_every=NEVER, checkpoint_every=NEVER,
-            full_every=NEVER, corrections=corrections,
+            full_every=NEVER, syncobj_fixes=syncobj_fixes,
         )  # fmt: skip
         super().__init__(seed, plan)
         self._held: list[wire.Message] = []

@@ -69,7 +69,7 @@ class Site:
 
     async def start(self):
         node = self.node = RaftNode(self.folder, api_addr=self.address)
-        machine = node.store._sources.machine
+        machine = node.store._components.machine
         apply = machine.apply
 
         def apply_and_record(index, *entry):
@@ -144,7 +144,7 @@ class SiteWorld:
 
     def check_position(self, site):
         """Compare a secondary with its primary's past. Do not raise, because the caller may be the node."""
-        if site.state is None or site.node.store.barrier.keys.is_behind or self._violation:
+        if site.state is None or site.node.store.barrier.keys.is_root_key_stale or self._violation:
             return
         position = site.node.core.replication.store.read_progress().position
         if not position.site:

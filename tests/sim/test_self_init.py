@@ -19,7 +19,7 @@ def test_nodes_form_exactly_one_cluster_despite_kills_partitions_and_lost_disks(
 
 
 class IgnoresOtherCandidates(FounderElection):
-    def _find_preceding_node(self, _storage, _others):
+    def _find_reason_to_defer(self, _storage, _others):
         return ""
 
 

@@ -12,7 +12,7 @@ from sim.history import History, Operation, Violation
 from sim.returning import ReturningLeader
 from sim.world import NEVER, World, plan_for
 
-from strongroom_cluster.raft.log_matching import Corrections
+from strongroom_cluster.raft.log_matching import SyncObjFixes
 
 pytestmark = pytest.mark.integration
 
@@ -89,11 +89,11 @@ def test_same_seed_reproduces_the_same_run() -> None:
 
 @fix_set_order
 def test_simulator_detects_truncation_without_a_conflict() -> None:
-    corrections = Corrections(truncates_conflicts_only=False)
+    syncobj_fixes = SyncObjFixes(truncates_conflicts_only=False)
     detected = 0
     for seed in range(40):
         try:
-            World(seed, replace(plan_for(seed), corrections=corrections)).run()
+            World(seed, replace(plan_for(seed), syncobj_fixes=syncobj_fixes)).run()
         except Violation:
             detected += 1
     assert detected >= 5
@@ -104,10 +104,10 @@ def test_simulator_detects_acks_without_a_term() -> None:
     detected = 0
     for seed in range(10):
         try:
-            ReturningLeader(seed, Corrections(term_tagged_acks=False)).run_scenario()
+            ReturningLeader(seed, SyncObjFixes(term_tagged_acks=False)).run_scenario()
         except Violation as violation:
             detected += "is committed, but only" in str(violation)
-        ReturningLeader(seed, Corrections()).run_scenario()
+        ReturningLeader(seed, SyncObjFixes()).run_scenario()
     assert detected >= 5
 
 

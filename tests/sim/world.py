@@ -24,10 +24,10 @@ from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.disk.quorum_recovery import QuorumRecovery
-from strongroom_cluster.raft.log_matching import Corrections
+from strongroom_cluster.raft.log_matching import SyncObjFixes
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.record import KIND_COMMAND, KIND_RESTORE
-from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS, STALL_SECONDS_MAX, is_tolerated_stall
+from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS, STALL_SECONDS_MAX, is_tolerated_stall
 
 TIMINGS = RaftTimings(tick_seconds=0.025)
 NEVER = 1e9
@@ -75,7 +75,7 @@ class Plan:
     empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
     skips_pumps: bool = False  # whether nodes skip the pumps around a sync, as the asyncio driver does
-    corrections: Corrections = field(default_factory=Corrections)
+    syncobj_fixes: SyncObjFixes = field(default_factory=SyncObjFixes)
 
 
 def plan_for(seed: int) -> Plan:
@@ -138,7 +138,7 @@ class SimNode:
         self._reset_storage()
         self.core: RaftCore | None = None
         self.life = 0
-        self._is_woken = False
+        self._is_wake_scheduled = False
         self._work: Any = None
         self.committed = 0
         self._backlog: list[Callable[[], Any]] | None = None  # the steps that wait for a stall to end
@@ -170,7 +170,7 @@ class SimNode:
 
     def start(self, bootstrap: Members | None = None, quorum_recovery: QuorumRecovery | None = None) -> None:
         self.life += 1
-        self._is_woken = False
+        self._is_wake_scheduled = False
         self._work = None
         if self.disk.restoring:
             self.machine.restore(self.machine.checkpoint)
@@ -198,7 +198,7 @@ class SimNode:
             timings=TIMINGS,
             random=self.world.rng.random,
             quorum_recovery=quorum_recovery,
-            corrections=self.world.plan.corrections,
+            syncobj_fixes=self.world.plan.syncobj_fixes,
         )
         self.core = RaftCore(context, self.wake)
         if bootstrap is not None:
@@ -271,7 +271,7 @@ class SimNode:
                 if term and is_tolerated_stall(self.world.clock - began):
                     for peer in self.peers:
                         self.world.post_notice(self.name, peer, term)
-                self.world.at(BEAT_INTERVAL_SECONDS, report)
+                self.world.at(HEARTBEAT_INTERVAL_SECONDS, report)
 
         if not is_paused:
             report()
@@ -295,13 +295,13 @@ class SimNode:
         return self.core is None and self.former is None
 
     def wake(self) -> None:
-        if not self._is_woken and self.core is not None:
-            self._is_woken = True
+        if not self._is_wake_scheduled and self.core is not None:
+            self._is_wake_scheduled = True
             self.later(self.world.rng.uniform(0, 0.0002), self._handle_wake)
 
     def _handle_wake(self) -> None:
         if self.world.plan.skips_pumps and self.core.has_only_entries_to_write:
-            self._is_woken = False
+            self._is_wake_scheduled = False
             self._start_write(self.core)
         else:
             self._pump()
@@ -313,7 +313,7 @@ class SimNode:
         self.later(TIMINGS.tick_seconds, self._tick)
 
     def _pump(self) -> None:
-        self._is_woken = False
+        self._is_wake_scheduled = False
         core = self.core
         if core is None:
             return

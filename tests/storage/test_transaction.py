@@ -98,7 +98,7 @@ def test_overlay_removes_only_the_entries_of_the_given_writer(steps: list[tuple[
         if action == 2:
             overlay.seek(b"")  # builds the sorted index
         if action == 1:
-            overlay.remove_writer([key for key, *_ in steps], number // 2)
+            overlay.remove_transaction_writes([key for key, *_ in steps], number // 2)
             model = {k: entry for k, entry in model.items() if entry[0] != number // 2}
         assert overlay.values == {k: entry[1] for k, entry in model.items()}
         assert overlay.seek(b"\x00") == min(overlay.values, default=None)

@@ -56,13 +56,13 @@ def open_transport() -> Iterator[Any]:
         transport.session.close()
 
 
-def fetch_identity(key_file: str = "") -> GoogleIdentity:
+def fetch_identity(key_json: str = "") -> GoogleIdentity:
     """Obtain an access token with the content of a service account's key file, or else the default credentials."""
     with open_transport() as transport:
         import google.auth  # noqa: PLC0415
 
-        if key_file:
-            credentials = _load_key_file(key_file)
+        if key_json:
+            credentials = _parse_key_json(key_json)
         else:
             credentials, _ = google.auth.default([CLOUD_PLATFORM_SCOPE], transport)
         credentials.refresh(transport)
@@ -71,7 +71,7 @@ def fetch_identity(key_file: str = "") -> GoogleIdentity:
     return GoogleIdentity(credentials.token, expires_in, getattr(credentials, "service_account_email", None) or "")
 
 
-def _load_key_file(text: str) -> Any:
+def _parse_key_json(text: str) -> Any:
     from google.oauth2 import service_account  # noqa: PLC0415
 
     load: Any = service_account.Credentials.from_service_account_info  # the library has no annotations

@@ -60,12 +60,12 @@ class GCPLoginSettings(NamedTuple):
 def fetch_gcp_jwt(settings: GCPLoginSettings, now: float) -> str:
     """Obtain the JWT for a login. Blocks. Raises CredentialsUnavailable."""
     audience = f"http://vault/{settings.role}"
-    key_file = settings.credentials or os.environ.get("GOOGLE_CREDENTIALS", "")
-    has_account = settings.service_account or key_file or os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
+    key_json = settings.credentials or os.environ.get("GOOGLE_CREDENTIALS", "")
+    has_account = settings.service_account or key_json or os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
     if settings.type == "gce" or not (settings.type or has_account):
         host = os.environ.get("GCE_METADATA_HOST") or METADATA_HOST
         return _fetch_identity_token(host, settings.service_account or "default", audience)
-    identity = fetch_identity(key_file)
+    identity = fetch_identity(key_json)
     account = identity.email if settings.service_account in {"", "default"} else settings.service_account
     if not account:
         raise CredentialsUnavailable("the GCP credentials do not belong to a service account: set service_account")

@@ -64,8 +64,8 @@ def is_denied_by_policy(error: RequestRejected) -> bool:
 class Credential:
     """A credential that is either a value or the contents of a file.
 
-    `remove_option` names the setting that has the file removed after it is read. The last value is then kept for
-    later logins, until a new file appears.
+    If `remove_option` is set, the file is removed after it is read, and its value is cached until a new file appears.
+    `remove_option` is the name of the setting that enabled the removal, which error messages quote.
     """
 
     def __init__(

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 FORM: Final = "application/x-www-form-urlencoded; charset=utf-8"
+"""The content type of a request."""
 
 
 @dataclass(frozen=True, slots=True)

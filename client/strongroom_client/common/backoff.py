@@ -20,7 +20,7 @@ class Backoff(NamedTuple):
         return min(self.initial_seconds * factor, self.max_seconds) * (1 - self.jitter * random)
 
     def increase_delay(self, seconds: float) -> float:
-        """Return the delay that follows one of `seconds`, without jitter. The first delay follows 0."""
+        """Return the next delay, without jitter. `seconds` is the previous delay, or 0 before the first retry."""
         return min(seconds * 2 or self.initial_seconds, self.max_seconds)
 
 

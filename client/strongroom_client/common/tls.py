@@ -22,7 +22,7 @@ def create_client_context(
 ) -> ssl.SSLContext:
     """Create a client context. The caller then loads its client certificate, with its own error messages.
 
-    With `has_own_cas`, the context trusts nothing until the caller loads its CAs, which thus replace the system's.
+    With `has_own_cas`, the system's CAs are not loaded, and the caller must load the CAs to trust.
     A `minimum_version` of None keeps the default of this Python.
 
     `ssl.create_default_context` is not used: since Python 3.13 it rejects the certificates of many corporate CAs.

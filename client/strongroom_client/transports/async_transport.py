@@ -43,7 +43,7 @@ _CONNECTION_HEADERS: Final = frozenset(
 WEBSOCKET_UPGRADE: Final = ("Upgrade", "websocket")
 """The only one of `_CONNECTION_HEADERS` that is forwarded. The response may then have status 101."""
 
-_FAILURES: Final = (OSError, EOFError, h11.RemoteProtocolError)
+_CONNECTION_ERRORS: Final = (OSError, EOFError, h11.RemoteProtocolError)
 
 
 class _Route(NamedTuple):
@@ -138,7 +138,7 @@ class ResponseStream:
             try:
                 async with asyncio.timeout(self._timeout_seconds):
                     event = await self._connection.receive()
-            except _FAILURES as error:
+            except _CONNECTION_ERRORS as error:
                 reason = "stalled" if isinstance(error, TimeoutError) else "is truncated"
                 message = f"the response from {self._peer} {reason}"
                 raise ConnectionFailed(self._request.method, self._request.url, message) from None
@@ -207,7 +207,7 @@ class Transport:
                         connection = await self._connect(route)
                 async with asyncio.timeout(timeout_seconds):
                     response = await connection.send(head, request.body)
-            except _FAILURES as error:
+            except _CONNECTION_ERRORS as error:
                 raise _translate_failure(error, request, route, is_connected=connection is not None) from None
             yield ResponseStream(connection, response, request, repr(route), timeout_seconds)
         finally:
@@ -254,7 +254,7 @@ class Transport:
             return _Connection(*await asyncio.open_unix_connection(route.socket_path))
         if not route.is_tls:
             return _Connection(*await asyncio.open_connection(*(route.proxy or (route.host, route.port))))
-        # Not `start_tls`: it keeps the stream's buffer, whose plaintext would then pass for the server's response.
+        # `start_tls` is not used: it keeps buffered plaintext, which would be mistaken for the server's response.
         connect = partial(
             asyncio.open_connection, ssl=self.load_tls(), server_hostname=self._settings.tls_server_name or route.host
         )

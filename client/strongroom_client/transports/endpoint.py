@@ -62,13 +62,13 @@ class Endpoint:
         headers.update(self._settings.headers)
         return Request(method, url, path, headers, body)
 
-    def locate(self, request: Request) -> Target:
+    def resolve_target(self, request: Request) -> Target:
         """Return where to connect for a request, which may have been redirected."""
         url = urlsplit(request.url)
         is_socket = url.netloc == "localhost" and self.address.scheme == "unix"
         return Target(url, (self.address.netloc + self.address.path) if is_socket else "")
 
-    def authorize(self, target: Target) -> dict[str, str]:
+    def build_auth_headers(self, target: Target) -> dict[str, str]:
         """Return the Basic auth header for the credentials in the address, like Go, or no header for another host."""
         if self.address.username is None or target.url.netloc != self.address.netloc.rpartition("@")[2]:
             return {}

@@ -14,7 +14,7 @@ from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import GENERATION_CLASSES
-from strongroom_cluster.snapshots.staging import SPARE_BYTES, StageDraft, StagingRejected, require_space
+from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN, StageDraft, StagingRejected, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
 from strongroom_storage.barrier.keyring import Keyring
@@ -47,11 +47,11 @@ class ArchiveKeysMismatch(ArchiveInvalid):
 class RestoreContext:
     """What a restore needs to know about the current cluster.
 
-    `index` is a log index at which nothing changed. Restored records are clamped to it, because later writes get the
-    higher indexes, and caches and clients identify record versions by index. Records under the `local_prefixes`
-    prefixes belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext values that
-    replace the archive's, if the archive uses the current keys. `format` is the latest format that all members can
-    read.
+    `index` is a log index at which no record changed. The indexes of restored records are clamped to it, because later
+    writes get the higher indexes, and caches and clients identify record versions by index. Records under
+    `local_prefixes` belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext
+    values that replace the archive's, if the archive uses the current keys. `format` is the latest format that all
+    members can read.
     """
 
     root_key: bytes = field(repr=False)
@@ -90,7 +90,7 @@ def unpack_archive(
         if is_stopping():
             raise StagingRejected("the node is stopping")
 
-    limit = max(draft.free_bytes() - SPARE_BYTES, 0)
+    limit = max(draft.free_bytes() - FREE_BYTES_MIN, 0)
     with file.open("rb") as stream:
         contents = read_archive_records(stream, partial(_stage_records, draft, context), limit, require_running)
     if contents.format > context.format:

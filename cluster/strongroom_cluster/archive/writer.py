@@ -20,7 +20,7 @@ _GZIP_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: d
 _GZIP_TRAILER: Final = Struct("<II")
 _CHUNK_BYTES: Final = 64 << 10
 
-# Bytes measured between keepalives: half a second on a slow disk, far below any client's timeout.
+# Bytes of the first pass between two keepalives: half a second on a slow disk, far below any client's timeout.
 _KEEPALIVE_INTERVAL_BYTES: Final = 32 << 20
 # An empty stored block, which a deflate stream may contain at any byte boundary (RFC 1951, section 3.2.4).
 _EMPTY_BLOCK: Final = b"\x00\x00\x00\xff\xff"

@@ -30,7 +30,7 @@ class _Proposal(NamedTuple):
 class AppendQueue:
     """The proposal queue: `add` enqueues, and `run` appends while this node leads.
 
-    `reload` replaces the local copy with the latest snapshot.
+    `load_snapshot` replaces the local copy with the latest snapshot.
     """
 
     def __init__(
@@ -39,13 +39,13 @@ class AppendQueue:
         copy: LocalCopy,
         on_applied: Callable[[], None],
         wait_until_applied: Callable[[int, float], Awaitable[bool]],
-        reload: Callable[[], Awaitable[None]],
+        load_snapshot: Callable[[], Awaitable[None]],
     ) -> None:
         self._leader_lease = leader_lease
         self._copy = copy
         self._on_applied = on_applied
         self._wait_until_applied = wait_until_applied
-        self._reload = reload
+        self._load_snapshot = load_snapshot
         self._queued: list[_Proposal] = []
         self._in_flight: list[_Proposal] = []
         self._wakeup = asyncio.Event()
@@ -160,7 +160,7 @@ class AppendQueue:
         if not is_restored:
             _fail_proposals([proposal], ProposalRejected("another node has become active"))
             return
-        load_task = asyncio.ensure_future(self._reload())
+        load_task = asyncio.ensure_future(self._load_snapshot())
         while not (await asyncio.wait([load_task], timeout=RENEW_INTERVAL_SECONDS))[0]:
             await self._leader_lease.renew()  # loading a large snapshot can outlast the lease
         try:
@@ -191,7 +191,7 @@ class AppendQueue:
         return batch
 
     async def _acknowledge_batch(self, batch: list[_Proposal], first_index: int, term: int) -> None:
-        """Apply and acknowledge committed entries. If leadership was lost, wait for the follower to apply them."""
+        """Apply and acknowledge committed entries. If leadership was lost, wait for the follower task instead."""
         if self._leader_lease.term:
             for index, proposal in enumerate(batch, first_index):
                 self._copy.apply(index, term, proposal.entry)

@@ -25,12 +25,12 @@ _RETRY_SECONDS: Final = 60.0  # long, because each failed attempt uploads snapsh
 
 
 def is_snapshot_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
-    """Return whether a snapshot is due. The threshold limits snapshots to two bytes per byte of log."""
+    """Return whether a snapshot is due. The threshold limits the write amplification of snapshots to 2x."""
     return log_bytes >= max(log_bytes_min, store_bytes // 2)
 
 
 class LogCompactor:
-    """The compaction task, which runs while this node leads. `get_term` returns the term, or 0 once it is lost."""
+    """The compaction task, which runs while this node leads. `get_term` returns 0 once leadership is lost."""
 
     def __init__(
         self,
@@ -89,7 +89,7 @@ class LogCompactor:
         session = self._session
         if self._snapshot_applied_bytes is None:
             latest_snapshot, applied_bytes = await session.find_latest_snapshot(), self._copy.applied_bytes
-            size = await session.measure_log(0 if latest_snapshot is None else latest_snapshot.log_index)
+            size = await session.measure_log_bytes(0 if latest_snapshot is None else latest_snapshot.log_index)
             self._snapshot_applied_bytes = applied_bytes - size
         if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
             return

@@ -1,4 +1,4 @@
-"""Connect to whichever database server accepts writes, and verify that its log continues the node's local copy."""
+"""Connect to whichever database server accepts writes, and verify that the local copy is a prefix of its log."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
@@ -21,7 +21,7 @@ from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 _log = structlog.get_logger("strongroom.database")
 
 RETRY_SECONDS: Final = 0.05
-# The backoff at startup is OpenBao's, so that a `max_connect_retries` waits about as long.
+# The backoff at startup matches OpenBao's, so that the same `max_connect_retries` gives about the same total wait.
 BACKOFF_SECONDS_MIN: Final = 0.015
 BACKOFF_SECONDS_MAX: Final = 5.0
 _BACKOFF_FACTOR: Final = 1.5
@@ -31,7 +31,7 @@ DUPLICATE_NODE_WAIT_SECONDS: Final = 15.0
 
 
 class LocalCopyDiverged(ClusterError):
-    """The database's log does not continue what this node has applied. The message states the remedy."""
+    """The entries that this node has applied are not a prefix of the database's log. The message states the remedy."""
 
 
 class DatabaseConnector:
@@ -57,7 +57,7 @@ class DatabaseConnector:
         self._logged_risks: set[str] = set()
 
     async def open(self) -> DatabaseSession:
-        """Open a session, and verify that it can commit and that the log continues the local copy.
+        """Open a session, and verify that it can commit and that the local copy has not diverged from the log.
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """

@@ -29,7 +29,7 @@ class LeaderRow:
 
 @dataclass(frozen=True, slots=True)
 class StallNotice:
-    """A node's notice that its event loop is stalled, with the monotonic time of its arrival."""
+    """A notification that a node's event loop is blocked, with the monotonic time of its arrival."""
 
     sender: str = ""
     term: int = 0
@@ -43,13 +43,13 @@ def extend_lease_for_stall(leader_row: LeaderRow, notice: StallNotice, now: floa
     return replace(leader_row, silence_seconds=0.0) if is_from_holder and is_fresh else leader_row
 
 
-def is_leadership_free(leader_row: LeaderRow, missing_seconds: float) -> bool:
-    """Return whether a node may take over. `missing_seconds` is how long the holder's session has been gone.
+def is_leadership_free(leader_row: LeaderRow, disconnected_seconds: float) -> bool:
+    """Return whether a node may take over. `disconnected_seconds` is how long the holder's session has been gone.
 
     A leader that only lost its connection reconnects within `RECONNECT_GRACE_SECONDS`, which avoids a failover.
     """
     is_lease_expired = abs(leader_row.silence_seconds) > LEASE_SECONDS
-    return not leader_row.holder or is_lease_expired or missing_seconds >= RECONNECT_GRACE_SECONDS
+    return not leader_row.holder or is_lease_expired or disconnected_seconds >= RECONNECT_GRACE_SECONDS
 
 
 @dataclass(frozen=True, slots=True)

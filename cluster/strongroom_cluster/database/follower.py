@@ -22,7 +22,7 @@ class DatabaseFollower:
     """Follows the log.
 
     One task owns the follower, but any task may call `request_read_index`. `on_applied` is called after entries are
-    applied. `load` replaces the local copy with the latest snapshot.
+    applied. `load_snapshot` replaces the local copy with the latest snapshot.
     """
 
     def __init__(
@@ -30,14 +30,14 @@ class DatabaseFollower:
         database: DatabaseConnector,
         copy: LocalCopy,
         on_applied: Callable[[], None],
-        load: Callable[[DatabaseSession], Awaitable[None]],
+        load_snapshot: Callable[[DatabaseSession], Awaitable[None]],
     ) -> None:
         self._database = database
         self._copy = copy
         self._on_applied = on_applied
-        self._load = load
+        self._load_snapshot = load_snapshot
         self._session: DatabaseSession | None = None
-        self._is_log_continuous = True  # the log continues the copy
+        self._is_log_continuous = True  # the local copy is known to be a prefix of the log
         self._readers: list[asyncio.Future[int | None]] = []
         self._fetch_requested = asyncio.Event()
 
@@ -86,7 +86,7 @@ class DatabaseFollower:
                     break
                 self._copy.apply(*entry)
             if self._copy.machine.applied_index == previous_index < target_index:
-                await self._load(session)  # the next entry was compacted, or continuity cannot be verified
+                await self._load_snapshot(session)  # the next entry was compacted, or continuity cannot be verified
                 self._is_log_continuous = True
             if self._copy.machine.applied_index > previous_index:
                 self._on_applied()

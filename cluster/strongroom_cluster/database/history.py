@@ -8,7 +8,7 @@ from strongroom_cluster.history import CommittedEntry, decode_typed_entry
 
 
 class DatabaseReader:
-    """A `StoredReader` with a session of its own, which it opens on first use."""
+    """A `StoredEntryReader` with a session of its own, which it opens on first use."""
 
     def __init__(self, database: DatabaseConnector) -> None:
         self._database = database

@@ -27,9 +27,9 @@ RESOLVE_TIMEOUT_SECONDS: Final = 5.0
 class LeaderLease:
     """This node's leadership, used by one task at a time. `node_id` and `address` are published in the leader row.
 
-    A term belongs to one session. If that session is lost, a new session raises the term. The update waits for any
-    statement of the old session, and fences the old term. An entry that is in the log at that point is committed, and
-    any other never will be.
+    A term belongs to one database session. If that session is lost, a new session increases the term. That update waits
+    for any running statement of the old session, and fences the old term. An entry that is in the log at that point is
+    committed, and any other never will be.
     """
 
     def __init__(self, database: DatabaseConnector, node_id: str, address: str) -> None:

@@ -37,7 +37,7 @@ def open_backend(directory: StoreDirectory) -> LMDBBackend:
 
 
 class LocalCopy:
-    """Applies entries to the local copy. Each full replacement increments `era` and calls `on_replaced`."""
+    """Applies entries to the local copy. `era` counts the calls of `replace`, which notify `on_replaced`."""
 
     def __init__(self, backend: LMDBBackend) -> None:
         self.machine = StateMachine(backend)

@@ -43,11 +43,11 @@ _Readers = list["asyncio.Future[int | None]"]
 
 
 class DatabaseLog(NotifyingLog):
-    """An `OrderedLog` over a database. `load` replaces this node's local copy with the latest snapshot.
+    """An `OrderedLog` over a database. `load_snapshot` replaces this node's local copy with the latest snapshot.
 
-    `load` is called without a session for a snapshot that this node has restored. The log follows from `start` to
-    `close`, and can lead only between `start_campaigning` and `stop_campaigning`. `on_failure` is called once if this
-    node must stop.
+    `load_snapshot` is called without a session for a snapshot that this node has restored. The node applies new entries
+    from `start` to `close`, and can be the leader only between `start_campaigning` and `stop_campaigning`. `on_failure`
+    is called once if this node must stop.
     """
 
     is_full = False  # detected only by attempting a write
@@ -61,7 +61,7 @@ class DatabaseLog(NotifyingLog):
         leader_lease: LeaderLease,
         node_id: str,
         on_failure: Callable[[BaseException], None],
-        load: Callable[[DatabaseSession | None], Awaitable[None]],
+        load_snapshot: Callable[[DatabaseSession | None], Awaitable[None]],
         compactor: LogCompactor,
     ) -> None:
         super().__init__()
@@ -85,13 +85,15 @@ class DatabaseLog(NotifyingLog):
         self._node_id = node_id
         self._on_failure = on_failure
         self._compactor = compactor
-        self._follower = DatabaseFollower(database, copy, self._on_applied, load)
-        self._appends = AppendQueue(leader_lease, copy, self._on_applied, self.wait_until_applied, partial(load, None))
+        self._follower = DatabaseFollower(database, copy, self._on_applied, load_snapshot)
+        self._appends = AppendQueue(
+            leader_lease, copy, self._on_applied, self.wait_until_applied, partial(load_snapshot, None)
+        )
         self._may_lead = False
         self._no_campaign_until = 0.0
-        self._missing_leader = (0, 0.0)  # the term whose session is missing, and since when
-        self._notice = StallNotice()
-        self._holder = ""  # the node that the leader row names, even if its lease has expired
+        self._leader_absence = (0, 0.0)  # the term whose session is missing, and since when
+        self._stall_notice = StallNotice()
+        self._lease_holder = ""  # the node that the leader row names, even if its lease has expired
         self._outage_reasons: set[str] = set()  # already logged for the current outage
         self._follower_task: asyncio.Task[None] | None = None
         self._leader_task: asyncio.Task[None] | None = None
@@ -187,8 +189,8 @@ class DatabaseLog(NotifyingLog):
         result: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
 
         def on_confirmed(confirmation: "asyncio.Future[int | None]") -> None:
-            # A node that lost leadership has since followed the new leader, which proves nothing about its earlier
-            # reads.
+            # If this node has lost leadership, it obtained the index as a follower. Such an index does not prove that
+            # its earlier reads were current.
             resolve_readers([result], confirmation.result() if self.active_term == term else None)
 
         if self.active_term == term and self._follower_task is not None and not self._follower_task.done():
@@ -206,8 +208,8 @@ class DatabaseLog(NotifyingLog):
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
         """Record a stall notice, if it comes from the holder of the leader row that was read last."""
-        if peer == self._holder:
-            self._notice = StallNotice(peer, term, time.monotonic())
+        if peer == self._lease_holder:
+            self._stall_notice = StallNotice(peer, term, time.monotonic())
 
     # Lifecycle
 
@@ -308,7 +310,7 @@ class DatabaseLog(NotifyingLog):
         if leader_row is None or leader_row.last_index > self.applied_index:
             leader_row = await self._follower.apply_new_entries()
         resolve_readers(readers, self.applied_index)
-        leader_row = extend_lease_for_stall(leader_row, self._notice, time.monotonic())
+        leader_row = extend_lease_for_stall(leader_row, self._stall_notice, time.monotonic())
         self._record_leader_row(leader_row)
         if is_leadership_free(leader_row, self._measure_leader_absence(leader_row)) and self._may_campaign():
             await self._take_leadership(leader_row)
@@ -316,9 +318,9 @@ class DatabaseLog(NotifyingLog):
     def _measure_leader_absence(self, leader_row: LeaderRow) -> float:
         """Return how long the current leader's session has been gone."""
         now = asyncio.get_running_loop().time()
-        if leader_row.is_connected or self._missing_leader[0] != leader_row.term:
-            self._missing_leader = (leader_row.term, now)
-        return now - self._missing_leader[1]
+        if leader_row.is_connected or self._leader_absence[0] != leader_row.term:
+            self._leader_absence = (leader_row.term, now)
+        return now - self._leader_absence[1]
 
     def _may_campaign(self) -> bool:
         is_ready = (
@@ -387,7 +389,7 @@ class DatabaseLog(NotifyingLog):
 
     def _record_leader_row(self, leader_row: LeaderRow) -> None:
         self.leader_address = leader_row.address
-        self._holder = leader_row.holder
+        self._lease_holder = leader_row.holder
         has_leader = leader_row.is_connected and abs(leader_row.silence_seconds) <= LEASE_SECONDS
         self.traceable_term = leader_row.term if has_leader else 0
         self._set_leader(leader_row.holder if has_leader and leader_row.holder else None)

@@ -142,7 +142,7 @@ class DatabaseSession(Protocol):
 
     # Snapshots and compaction
 
-    async def measure_log(self, after: int) -> int:
+    async def measure_log_bytes(self, after: int) -> int:
         """Return the total size of the entries above an index."""
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:

@@ -92,7 +92,7 @@ class DatabaseStore:
         log.watch_leader(self._connect_to_leader)
 
     def _connect_to_leader(self, leader: str | None) -> None:
-        self.peer_connections.publish_role()
+        self.peer_connections.report_leader_change()
         if leader is not None:
             self.peer_connections.connect_to_leader(
                 "" if leader == self.settings.node_id else leader, self.log.leader_address
@@ -218,7 +218,7 @@ def open_database_store(
 
     load_lock = asyncio.Lock()
 
-    async def load(session: DatabaseSession | None) -> None:
+    async def load_snapshot(session: DatabaseSession | None) -> None:
         """Load the latest snapshot. `session` is None for a snapshot that this node has restored.
 
         If the node loses leadership during that load, its follower requests the same snapshot; only the first call
@@ -238,7 +238,7 @@ def open_database_store(
                     load_session.terminate()
             copy.replace(file, is_restored=session is None)
 
-    log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load, compactor)
+    log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load_snapshot, compactor)
     store = DatabaseStore(
         settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, snapshots
     )

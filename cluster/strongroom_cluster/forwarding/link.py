@@ -27,7 +27,7 @@ UNSENT_BYTES_MAX: Final = 4 << 20
 
 
 class ForwardLink(asyncio.Protocol):
-    """Frames over TLS. Frames sent in one event loop iteration are written together."""
+    """One TLS connection to a peer. Frames sent in one event loop iteration are written together."""
 
     def __init__(self) -> None:
         self.peer = ""

@@ -34,7 +34,7 @@ from strongroom_cluster.tls.rejections import RejectionLog
 _log = structlog.get_logger("strongroom.forwarding")
 
 # The limits on running requests, for all peers together. Further requests are rejected.
-RUNNING_MAX: Final = 4096
+RUNNING_REQUESTS_MAX: Final = 4096
 RUNNING_BYTES_MAX: Final = 256 << 20
 LINKS_PER_PEER_MAX: Final = 4
 REQUEST_TIMEOUT_SECONDS_MAX: Final = 600.0
@@ -102,7 +102,7 @@ class ForwardReceiver:
     # Called by links
 
     def register_link(self, link: "_ReceiverLink") -> None:
-        """Register and welcome an authenticated link, or reject it."""
+        """Register an authenticated link and send it a WelcomeFrame, or reject the link."""
         peer_links = [other for other in self._links if other.peer == link.peer]
         if self.is_closing or not self.is_member(link.peer) or len(peer_links) >= LINKS_PER_PEER_MAX:
             if not self.is_closing:
@@ -120,7 +120,7 @@ class ForwardReceiver:
 
     def reserve_capacity(self, size: int) -> bool:
         """Reserve capacity for a request of `size` bytes. Return False if there is none."""
-        if self.running >= RUNNING_MAX or (self.running and self.running_bytes + size > RUNNING_BYTES_MAX):
+        if self.running >= RUNNING_REQUESTS_MAX or (self.running and self.running_bytes + size > RUNNING_BYTES_MAX):
             return False
         self.running += 1
         self.running_bytes += size

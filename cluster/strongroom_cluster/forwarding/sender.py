@@ -34,14 +34,14 @@ WAITING_MAX: Final = 4096
 
 
 class ForwardSender:
-    """Holds one connection to the current active node. Use it on one event loop only."""
+    """Holds one connection (a *link*) to the current active node. Use it on one event loop only."""
 
     def __init__(
-        self, credentials: NodeCredentials | None, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS
+        self, credentials: NodeCredentials | None, connect_timeout_seconds: float = CONNECT_TIMEOUT_SECONDS
     ) -> None:
         """Create a sender. Without credentials, it cannot dial other nodes."""
         self.rejection_log = RejectionLog("connection to the active node rejected")
-        self._connect_seconds_max = connect_seconds_max
+        self._connect_timeout_seconds = connect_timeout_seconds
         self._in_flight_limit = _InFlightLimit()
         self._links: dict[tuple[str, str], _SenderLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
@@ -164,7 +164,7 @@ class ForwardSender:
     async def _open_link(self, target: tuple[str, str]) -> "_SenderLink":
         link = _SenderLink(self)
         try:
-            async with asyncio.timeout(self._connect_seconds_max):
+            async with asyncio.timeout(self._connect_timeout_seconds):
                 await self._connect(link, target)
                 await link.wait_for_welcome()
         except BaseException:
@@ -195,8 +195,10 @@ class ForwardSender:
 class LocalProcessSender(ForwardSender):
     """Sends to another process of this node, over one end of a socket pair."""
 
-    def __init__(self, connected_socket: socket.socket, connect_seconds_max: float = CONNECT_TIMEOUT_SECONDS) -> None:
-        super().__init__(None, connect_seconds_max)
+    def __init__(
+        self, connected_socket: socket.socket, connect_timeout_seconds: float = CONNECT_TIMEOUT_SECONDS
+    ) -> None:
+        super().__init__(None, connect_timeout_seconds)
         self._connected_socket = connected_socket
 
     async def _connect(self, link: "_SenderLink", _target: tuple[str, str]) -> None:

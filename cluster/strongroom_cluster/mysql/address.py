@@ -35,11 +35,11 @@ def split_server_address(address: str) -> tuple[str, int]:
     if not separator or address.endswith("]"):
         host, port = address, str(DEFAULT_PORT)
     is_bracketed = host.startswith("[") and host.endswith("]")
-    host, number = host[1:-1] if is_bracketed else host, parse_port(port)
+    host, port_number = host[1:-1] if is_bracketed else host, parse_port(port)
     allowed = ".-_:%" if is_bracketed else ".-_"
-    if not number or not host or not all(character.isalnum() or character in allowed for character in host):
+    if not port_number or not host or not all(character.isalnum() or character in allowed for character in host):
         raise MySQLSettingInvalid("address must be one host with an optional port, such as db.example.com:3306")
-    return host, number
+    return host, port_number
 
 
 def load_tls_context(ca_file: str) -> ssl.SSLContext:

@@ -24,7 +24,7 @@ from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, GuardedC
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
 """The slowest transfer rate that a statement's timeout allows for. A busy server stored 8 MiB in a second."""
 
-PROFILE_SECONDS_MAX: Final = 5.0
+PROFILE_CACHE_TTL_SECONDS: Final = 5.0
 """How long the server's variables are cached. An operator may enable semisynchronous replication at any time."""
 
 # The settings that our guarantees and statements depend on, overriding the server's defaults. The lock timeouts exceed
@@ -137,7 +137,7 @@ class MySQLConnection:
 
     async def refresh_profile(self) -> None:
         """Read the server's variables unless they are cached. Raises DatabaseUnreachable or DatabaseRejected."""
-        if self._profile_read_at and time.monotonic() < self._profile_read_at + PROFILE_SECONDS_MAX:
+        if self._profile_read_at and time.monotonic() < self._profile_read_at + PROFILE_CACHE_TTL_SECONDS:
             return
         self.profile = assess_server({name: value or "" for name, value in await self.query(_SHOW_VARIABLES)})
         self.require_writable(int(self.profile.is_read_only))

@@ -66,8 +66,8 @@ class Tables:
     def build_create_statements(self, history_id: str) -> list[str]:
         """Build the statements that create whatever is missing. `history_id` is a random ID for a new log.
 
-        DDL is not transactional, so the leader row comes last and shows that the schema is complete. It is not created
-        for a log that has lost it, because terms would start again.
+        DDL is not transactional, so the leader row comes last and shows that the schema is complete. A missing leader
+        row is not recreated if the log has entries or snapshots, because terms would restart from 0.
         """
         options = "ENGINE = InnoDB DEFAULT CHARSET = utf8mb4"
         return [
@@ -91,8 +91,8 @@ class Tables:
     def derive_lock_names(self, history_id: str) -> "LockNames":
         """Derive the cluster's lock names.
 
-        Named locks are global to the server. The history ID hides them from its other users, and the names of the
-        tables distinguish a copy of the database.
+        Named locks are global to the server. The random history ID keeps other database users from guessing the
+        names, and the database name and table prefix give a copy of the tables its own locks.
         """
         return LockNames(_hash_name(repr((history_id, self._database, self._prefix)))[:24])
 

@@ -1,4 +1,4 @@
-"""Derive from a server's system variables what the log may rely on, and which settings are unsafe. Pure."""
+"""Derive from a server's system variables what the log may rely on, and which settings are unsafe. No I/O."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -51,7 +51,7 @@ class ServerProfile:
     is_read_only: bool
     packet_bytes_max: int
     are_reads_durable: bool
-    """Whether a commit is durable before others see it. Otherwise InnoDB shows it while its fsync is running."""
+    """Whether a commit is durable before others see it. Otherwise InnoDB makes it visible during the fsync."""
     is_synchronous: bool
     """Whether a commit waits for another server. A former primary then cannot commit, but still serves queries."""
     risks: tuple[str, ...]

@@ -30,7 +30,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 _log = structlog.get_logger("strongroom.mysql")
 
 RENEW_INTERVAL_SECONDS: Final = 0.5
-"""The age of the lease at which an append renews it first.
+"""An append first renews the leader's lease if the last renewal is older than this.
 
 An idle leader renews one second after its last append, so renewals are at most half a lease duration apart.
 """
@@ -185,7 +185,7 @@ class MySQLSession:
         await self._execute(self._registration.build_upsert(self._tables))
 
     async def _read_from_leader_row(self, columns: str) -> Any:
-        """Return the values of expressions. They are fetched as one JSON column, as the driver's cost is per column."""
+        """Evaluate SQL expressions on the leader row. They form one JSON column, as the driver's cost is per column."""
         rows = await self._query(f"SELECT JSON_ARRAY({columns}) AS a FROM {self._tables.leader} WHERE id = 1")
         if not rows:
             raise DatabaseRejected(f"the row of {self._tables.leader} is missing: restore all tables from one backup")
@@ -194,7 +194,7 @@ class MySQLSession:
     # Leading
 
     async def take_leadership(self, term: int, address: str) -> int:
-        """Start a term if leadership is free."""
+        """Start a new term if no other node holds the leader's lease."""
         return await self._start_term(
             term,
             f", holder = {quote_text(self._node_id)}, address = {quote_text(address)}",
@@ -217,7 +217,7 @@ class MySQLSession:
         return 0
 
     async def _lock_next_term(self, term: int) -> int:
-        """Choose a later term and take its lock. Raises DatabaseRejected, as 0 would mean that `term` is fenced."""
+        """Choose a later term and take its lock. Raises DatabaseRejected; returning 0 would signal lost leadership."""
         for _ in range(_TERM_ATTEMPTS_MAX):
             next_term = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
             if (await self._query(f"SELECT GET_LOCK({self._registration.locks.build_term_name(next_term)}, 0)"))[0][0]:
@@ -230,7 +230,7 @@ class MySQLSession:
         return await self._update_leader_row(term, "renewed = UTC_TIMESTAMP(6)")
 
     async def release(self, term: int) -> None:
-        """Mark leadership as free."""
+        """Release the leader's lease."""
         await self._update_leader_row(term, "holder = '', address = ''")
 
     async def _update_leader_row(self, term: int, assignments: str, condition: str = "") -> bool:
@@ -260,7 +260,7 @@ class MySQLSession:
 
     # Snapshots and compaction
 
-    async def measure_log(self, after: int) -> int:
+    async def measure_log_bytes(self, after: int) -> int:
         """Return the total size of the entries above an index."""
         return await self._aggregate(f"SELECT SUM(size) FROM {self._tables.log} WHERE log_index > {after}")
 

@@ -47,7 +47,7 @@ CHALLENGES_PER_SALT_MAX: Final = 1 << 24
 
 # A voter that has been unreachable this long may be replaced by a wiped node with the same ID. This is much longer than
 # a process pause or a reconnect.
-ABSENT_AFTER_SECONDS: Final = 5.0
+REPLACEABLE_AFTER_SECONDS: Final = 5.0
 # A voter that responded within this time counts toward the quorum. Heartbeats come every 0.05 s to 0.5 s.
 RESPONSIVE_WITHIN_SECONDS: Final = 1.0
 
@@ -120,7 +120,7 @@ def validate_address(address: str) -> str:
 def require_replaceable(
     peers: Iterable[PeerStatus],
     node_id: str,
-    absent_after_seconds: float = ABSENT_AFTER_SECONDS,
+    replaceable_after_seconds: float = REPLACEABLE_AFTER_SECONDS,
     responsive_within_seconds: float = RESPONSIVE_WITHIN_SECONDS,
 ) -> None:
     """Raise JoinRejected unless a voter may be removed to make way for a wiped node with the same ID.
@@ -130,7 +130,7 @@ def require_replaceable(
     """
     voters = {peer.node_id: peer for peer in peers if peer.is_voter}
     existing_voter = voters.pop(node_id, None)
-    if existing_voter is None or existing_voter.silence_seconds < absent_after_seconds:
+    if existing_voter is None or existing_voter.silence_seconds < replaceable_after_seconds:
         raise JoinRejected(
             "a voter with this node ID is in the cluster and responded recently; stop it or remove it first"
         )
@@ -207,7 +207,7 @@ class JoinChallenger:
             raise JoinRejected("too many nodes are joining at once: try again in a minute")
         self._solved_challenges[nonce] = expires_at
 
-    def seal_grant(
+    def encrypt_grant(
         self, challenge: bytes, candidate: JoinCandidate, credentials: NodeCredentials, members: Members
     ) -> bytes:
         """Encrypt the credentials and the membership for the candidate that solved `challenge`."""
@@ -253,13 +253,13 @@ def solve_challenge(join_key: SecretBytes, challenge: bytes, candidate: JoinCand
     return _compute_proof(nonce, candidate)
 
 
-def open_grant(join_key: SecretBytes, sealed: bytes, challenge: bytes, candidate: JoinCandidate) -> JoinGrant:
+def decrypt_grant(join_key: SecretBytes, ciphertext: bytes, challenge: bytes, candidate: JoinCandidate) -> JoinGrant:
     """Decrypt the active node's grant. Raises JoinFailed."""
-    if not _SALT_BYTES < len(sealed) <= GRANT_BYTES_MAX:
+    if not _SALT_BYTES < len(ciphertext) <= GRANT_BYTES_MAX:
         raise JoinFailed("the active node's grant has an invalid size")
-    cipher = AEAD(_derive_subkey(join_key, sealed[:_SALT_BYTES], _GRANT_LABEL))
+    cipher = AEAD(_derive_subkey(join_key, ciphertext[:_SALT_BYTES], _GRANT_LABEL))
     try:
-        match codec.unpack(cipher.open(sealed, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
+        match codec.unpack(cipher.open(ciphertext, _build_associated_data(challenge, candidate.node_id), _SALT_BYTES)):
             case [bytes(certificate), bytes(key), bytes(trusted_cas), bytes(members), *_]:
                 return JoinGrant(NodeCredentials(certificate, SecretBytes(key), trusted_cas), decode_members(members))
             case _:

@@ -34,13 +34,13 @@ class ClusterListener:
         protocols: Mapping[str, LinkFactory],
         credentials: NodeCredentials,
         rejection_log: RejectionLog,
-        handshake_seconds_max: float = HANDSHAKE_TIMEOUT_SECONDS,
+        handshake_timeout_seconds: float = HANDSHAKE_TIMEOUT_SECONDS,
     ) -> None:
         self.port = port
         self.rejection_log = rejection_log
         self.protocols = protocols
         self._host = host
-        self._handshake_seconds_max = handshake_seconds_max
+        self._handshake_timeout_seconds = handshake_timeout_seconds
         self._tasks: set[asyncio.Future[Any]] = set()
         self._open_connections: set[_ALPNDispatcher] = set()
         self._handshakes: Counter[str] = Counter()  # in progress, by source address
@@ -108,7 +108,7 @@ class ClusterListener:
     async def _perform_handshake(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
         try:
-            async with asyncio.timeout(self._handshake_seconds_max):
+            async with asyncio.timeout(self._handshake_timeout_seconds):
                 await asyncio.get_running_loop().connect_accepted_socket(
                     lambda: dispatcher, client_socket, ssl=self._context
                 )

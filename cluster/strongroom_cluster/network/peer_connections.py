@@ -56,7 +56,7 @@ class PeerConnections:
 
     `transport` carries consensus messages, and is None if a database orders the log. `handler` handles forwarded
     requests, and `is_member` decides which peers may send them. `participant` is the log, which sends and receives
-    stall notices.
+    stall notices: messages that a node is alive but its event loop is blocked.
     """
 
     def __init__(
@@ -91,12 +91,12 @@ class PeerConnections:
         return self._listener is not None
 
     @property
-    def forwarded_running(self) -> int:
+    def incoming_forward_count(self) -> int:
         """Return the number of forwarded requests that this node is handling."""
         return 0 if self._incoming is None else self._incoming.running
 
     @property
-    def forwarded_waiting(self) -> int:
+    def outgoing_forward_count(self) -> int:
         """Return the number of requests that this node has forwarded and is waiting for."""
         return 0 if self._outgoing is None else self._outgoing.in_flight_count
 
@@ -125,10 +125,10 @@ class PeerConnections:
             if component is not None:
                 component.renew(credentials)
 
-    def publish_role(self) -> None:
+    def report_leader_change(self) -> None:
         """Pass a change of leader to the stall reporter at once: a new active node has work to do, and may stall."""
         if self.reporter is not None:
-            self.reporter.beat()
+            self.reporter.record_heartbeat()
 
     def _handle_notice(self, peer: str, term: int) -> None:
         if self._unmuted.is_set():
@@ -140,7 +140,7 @@ class PeerConnections:
             self._incoming.disconnect_non_members()
 
     def connect_to_leader(self, peer: str, address: str) -> None:
-        """Connect to the active node ahead of the first request. An empty `peer` means this node.
+        """Connect to the active node ahead of the first request. `peer` is empty if this node is active.
 
         The previous active node gets a short grace period for pending requests. A frozen or partitioned node would
         never respond, so those requests then fail with an unknown outcome instead of waiting for their timeout.

@@ -56,7 +56,7 @@ class PostgresqlConnection:
     def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
         self.server = server
         self.schemas: list[str] = []
-        """The search path that the role or the URL gave the session, before it was pinned."""
+        """The search path that the role or the URL gave the session, before `connect` overrode it."""
         self.fsync = self.standby_names = ""  # the server's settings at login
         self._connection = connection
         self._warning = ""
@@ -68,7 +68,7 @@ class PostgresqlConnection:
         return not self._connection.is_closed()
 
     @property
-    def announced_pid(self) -> int:
+    def login_backend_pid(self) -> int:
         """Return the backend's process ID as sent at login. A pooler sends a fake one."""
         return int(self._connection.get_server_pid())
 
@@ -102,16 +102,16 @@ class PostgresqlConnection:
             raise DatabaseUnreachable(f"{self.server}: {self._warning}")
         return rows
 
-    async def create_if_missing(self, lock: int, create: str, find: str, *arguments: object) -> None:
-        """Run the script `create` unless the query `find` returns a row, while holding the advisory lock `lock`.
+    async def create_if_missing(self, lock_key: int, script: str, exists_query: str, *arguments: object) -> None:
+        """Run `script` unless `exists_query` returns a row, while holding the advisory lock `lock_key`.
 
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
             async with asyncio.timeout(CREATE_TIMEOUT_SECONDS), self._connection.transaction():
-                await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock)
-                if not await self._connection.fetch(find, *arguments):
-                    await self._connection.execute(create)
+                await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock_key)
+                if not await self._connection.fetch(exists_query, *arguments):
+                    await self._connection.execute(script)
         except (asyncpg.PostgresError, *_CONNECTION_ERRORS) as error:
             self.terminate()
             error_type = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
@@ -126,9 +126,9 @@ class PostgresqlConnection:
             self._warning = str(message.message)
 
 
-async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) -> PostgresqlConnection:
+async def connect(address: DatabaseAddress, server: tuple[str, int], application_name: str) -> PostgresqlConnection:
     """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
-    session = await _log_in(address, server, name, max_cached_statement_lifetime=0)
+    session = await _log_in(address, server, application_name, max_cached_statement_lifetime=0)
     try:
         session.schemas, session.fsync, session.standby_names = (await session.query(_DESCRIBE_SERVER))[0]
         await session.query(_PIN_SEARCH_PATH)
@@ -139,7 +139,7 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], name: str) 
     return session
 
 
-async def require_session_mode(address: DatabaseAddress, server: tuple[str, int], name: str) -> None:
+async def require_session_mode(address: DatabaseAddress, server: tuple[str, int], application_name: str) -> None:
     """Check that each connection has a dedicated backend process, which session locks and settings require.
 
     A pooler in transaction mode either reuses the backend that was released last, so that two clients see the same
@@ -148,10 +148,10 @@ async def require_session_mode(address: DatabaseAddress, server: tuple[str, int]
     """
     sessions: list[PostgresqlConnection] = []
     try:
-        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
-        if (await sessions[0].query(_SELECT_BACKEND_PID))[0][0] == sessions[0].announced_pid:
+        sessions.append(await _log_in(address, server, application_name, statement_cache_size=0))
+        if (await sessions[0].query(_SELECT_BACKEND_PID))[0][0] == sessions[0].login_backend_pid:
             return
-        sessions.append(await _log_in(address, server, name, statement_cache_size=0))
+        sessions.append(await _log_in(address, server, application_name, statement_cache_size=0))
         pairs = {(client, (await sessions[client].query(_SELECT_BACKEND_PID))[0][0]) for client in _PROBE_ORDER}
     finally:
         for session in sessions:
@@ -164,7 +164,7 @@ async def require_session_mode(address: DatabaseAddress, server: tuple[str, int]
 
 
 async def _log_in(
-    address: DatabaseAddress, server: tuple[str, int], name: str, **driver_options: int
+    address: DatabaseAddress, server: tuple[str, int], application_name: str, **driver_options: int
 ) -> PostgresqlConnection:
     host, port = server
     server_address = f"{host}:{port}"
@@ -177,7 +177,7 @@ async def _log_in(
                 port=port,
                 ssl=address.system_tls and address.system_tls.load_context(),
                 target_session_attrs="read-write",
-                server_settings={"application_name": name},
+                server_settings={"application_name": application_name},
                 **driver_options,
             )
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:

@@ -24,11 +24,11 @@ class PostgresqlDialect:
 
     async def connect(self, server: int, node_id: str) -> DatabaseSession:
         """Open a session; see `DatabaseDialect`."""
-        host, name = self._address.servers[server], f"strongroom {node_id}"
+        host_port, application_name = self._address.servers[server], f"strongroom {node_id}"
         if server not in self._session_mode_servers:
-            await require_session_mode(self._address, host, name)
+            await require_session_mode(self._address, host_port, application_name)
             self._session_mode_servers.add(server)
-        connection = await connect(self._address, host, name)
+        connection = await connect(self._address, host_port, application_name)
         risks = list_durability_risks(connection.fsync, connection.standby_names, self.server_count)
         return PostgresqlSession(connection, self._context, node_id, risks)
 

@@ -1,4 +1,4 @@
-"""Find the settings of a database under which it can lose acknowledged writes. Pure."""
+"""Find the settings of a database under which it can lose acknowledged writes. No I/O."""
 
 import re
 from typing import Final

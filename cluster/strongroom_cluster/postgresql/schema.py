@@ -65,7 +65,7 @@ class Statements:
     release: str
     raise_term: str
     find_entry: str
-    measure_log: str
+    measure_log_bytes: str
     find_latest_snapshot: str
     put_part: str
     get_part: str
@@ -107,7 +107,7 @@ _NODE_KEY: Final = "hashtext(l.history || {})"
 # A second shared lock has a single key: this class ("STRO") in the upper half, and the latest format that the session's
 # node supports in the lower half. The first release with this storage takes no such lock, and reads format 2.
 _FORMAT_CLASS: Final = 0x5354524F
-_LOCKS: Final = (
+_SELECT_LOCKS: Final = (
     "SELECT pid, classid::bigint, objid::bigint, objsubid FROM pg_locks WHERE locktype = 'advisory'"
     " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 )
@@ -131,7 +131,7 @@ _TEMPLATES: Final = Statements(
     ),
     find_duplicates=(
         "SELECT host((SELECT client_addr FROM pg_stat_get_activity(k.pid))) AS host"
-        f" FROM {{lead}} AS l, ({_LOCKS}) AS k"
+        f" FROM {{lead}} AS l, ({_SELECT_LOCKS}) AS k"
         f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE_KEY.format('$2::text')} & 4294967295"
     ),
     verify_primary=f"SELECT {_VERIFY_PRIMARY}",
@@ -142,7 +142,7 @@ _TEMPLATES: Final = Statements(
     # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
     # not known members but still follow the log.
     upgrade_format=(
-        f"WITH k AS ({_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
+        f"WITH k AS ({_SELECT_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
         " AND NOT EXISTS (SELECT FROM unnest($3::text[]) AS node WHERE NOT EXISTS"
         f" (SELECT FROM k WHERE objsubid = 2 AND classid = {_NODE_KEY.format('node')} & 4294967295))"
         " AND NOT EXISTS (SELECT FROM pg_stat_activity AS s WHERE s.datname = current_database()"
@@ -166,7 +166,7 @@ _TEMPLATES: Final = Statements(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered"
     ),
-    measure_log="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
+    measure_log_bytes="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
     find_latest_snapshot="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
     put_part="INSERT INTO {state} VALUES ($1, $2, $3)",
     get_part="SELECT data FROM {state} WHERE id = $1 AND part = $2",

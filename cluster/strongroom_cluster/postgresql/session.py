@@ -120,7 +120,7 @@ class PostgresqlSession:
         try:
             return await self._query(query, *arguments)
         except DatabaseRejected as error:
-            self._context.has_standbys = False  # the operator may remove them instead of granting the privilege
+            self._context.has_standbys = False  # the operator may remove the standbys instead of granting the privilege
             if not self._context.has_logged_verify_failure:
                 self._context.has_logged_verify_failure = True
                 _log.warning(
@@ -154,9 +154,9 @@ class PostgresqlSession:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
         return EntryStatus(*(await self._query(self._sql.find_entry, index))[0])
 
-    async def measure_log(self, after: int) -> int:
+    async def measure_log_bytes(self, after: int) -> int:
         """Return the total size of the entries above an index."""
-        return int((await self._query(self._sql.measure_log, after))[0][0])
+        return int((await self._query(self._sql.measure_log_bytes, after))[0][0])
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""

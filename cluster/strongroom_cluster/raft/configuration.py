@@ -78,7 +78,7 @@ class ClusterConfiguration:
         else:
             self.excluded_by.discard(peer)
         if was_excluded and not self.is_excluded:
-            self._context.events.log(RaftEvent.INCLUDED, reported_by=peer)
+            self._context.events.log(RaftEvent.MEMBER_AGAIN, reported_by=peer)
 
     # Membership
 
@@ -95,7 +95,7 @@ class ClusterConfiguration:
         if self._raft.is_leader:
             # Keep replicating to a removed node until it has its removal entry. Otherwise it would wait for a leader
             # that no longer contacts it.
-            deadline = now() + self._context.timings.commit_seconds_max
+            deadline = now() + self._context.timings.commit_timeout_seconds
             for name in set(self.progress) & set(self.members.addresses) - set(members.addresses):
                 self.removed_peers[name] = (self.members.addresses[name], deadline)
         for name in set(members.addresses) - set(self.members.addresses):
@@ -103,7 +103,11 @@ class ClusterConfiguration:
         if members != self.members:
             voters, learners = (",".join(sorted(names)) for names in (members.voters, members.learners))
             self._context.events.log(
-                RaftEvent.MEMBERS, index=self._members_index, voters=voters, learners=learners, format=members.format
+                RaftEvent.MEMBERS_CHANGED,
+                index=self._members_index,
+                voters=voters,
+                learners=learners,
+                format=members.format,
             )
         self.members = members
         self._update_peers()
@@ -155,8 +159,8 @@ class ClusterConfiguration:
         self.connected[peer] = peer_format
         self._raft.connect(peer)
         progress = self.progress.get(peer)
-        if progress is not None and progress.acked:
-            progress.restart(progress.acked + 1)
+        if progress is not None and progress.match_index:
+            progress.restart(progress.match_index + 1)
         self.update_cluster_disks()
 
     def disconnect(self, peer: str) -> None:
@@ -176,7 +180,7 @@ class ClusterConfiguration:
         for name, peer in self.progress.items() if raft.is_leader else ():
             if name in members:
                 silence_seconds = current_time - raft.get_last_response_time(name, current_time)
-                statuses.append(PeerStatus(name, name in members.voters, False, silence_seconds, peer.acked))
+                statuses.append(PeerStatus(name, name in members.voters, False, silence_seconds, peer.match_index))
         return statuses
 
     def begin_term(self) -> None:
@@ -186,7 +190,7 @@ class ClusterConfiguration:
         self.progress = {name: FollowerProgress(self._context.journal.last_index + 1) for name in self.progress}
 
     def may_send(self, peer: str) -> bool:
-        """Return whether entries may be sent to a peer. A removed node gets its removal only once it is committed.
+        """Return whether entries may be sent to a peer. The entry that removes a peer is sent only once committed.
 
         Otherwise it could be the only node with that entry. It would not campaign, and it would deny its vote to every
         candidate because its own log is more up-to-date.
@@ -198,7 +202,9 @@ class ClusterConfiguration:
         released_peers = {
             name
             for name, (_, deadline) in self.removed_peers.items()
-            if not self._raft.is_leader or deadline <= current_time or self.progress[name].acked >= self._members_index
+            if not self._raft.is_leader
+            or deadline <= current_time
+            or self.progress[name].match_index >= self._members_index
         }
         if released_peers:
             self.removed_peers = {

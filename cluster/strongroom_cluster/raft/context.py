@@ -10,7 +10,7 @@ from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.disk.quorum_recovery import QuorumRecovery
 from strongroom_cluster.raft.disk.space import DiskSpace
 from strongroom_cluster.raft.events import RaftEventLogger
-from strongroom_cluster.raft.log_matching import ALL_CORRECTIONS, Corrections
+from strongroom_cluster.raft.log_matching import ALL_SYNCOBJ_FIXES, SyncObjFixes
 from strongroom_cluster.raft.progress import SnapshotReader
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -37,7 +37,7 @@ class SnapshotWriter(Protocol):
 
     index: int
     offset: int  # bytes received
-    stored: int  # bytes written to disk
+    stored_bytes: int  # bytes written to disk
 
     @property
     def failure(self) -> BaseException | None:
@@ -82,7 +82,7 @@ class StageWriter(Protocol):
 
 
 class StagedStates(Protocol):
-    """Durable states staged next to the store, by ID."""
+    """Snapshots that are stored next to the live store until a restore installs them. `stage` is the ID of one."""
 
     def has(self, stage: bytes) -> bool:
         """Return whether a state is completely staged."""
@@ -134,7 +134,7 @@ class ReplicatedStateMachine(Protocol):
         ...
 
 
-class LibraryCallbacks(Protocol):
+class SyncObjCallbacks(Protocol):
     """The callbacks that pysyncobj invokes synchronously while it runs."""
 
     def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
@@ -189,7 +189,7 @@ class RaftContext:
     sync_speed: SyncSpeed = field(default_factory=SyncSpeed)
     quorum_recovery: QuorumRecovery | None = None
     on_recovery_completed: Callable[[], None] = lambda: None
-    corrections: Corrections = ALL_CORRECTIONS
+    syncobj_fixes: SyncObjFixes = ALL_SYNCOBJ_FIXES
     events: RaftEventLogger = field(init=False)
 
     def __post_init__(self) -> None:

@@ -91,7 +91,7 @@ class RaftCore:
         )  # fmt: skip
         self.restore_coordinator.delete_unreferenced()
         self.configuration.adopt_latest()
-        self.elections.campaign_if_alone()
+        self.elections.campaign_if_sole_voter()
 
     # Interface for the driver and the node
 
@@ -184,7 +184,7 @@ class RaftCore:
             journal.discard_unwritten()
             raise ProposalDiskFull("no space left to bootstrap a cluster")
         self.configuration.adopt_latest()
-        self.elections.campaign_if_alone()
+        self.elections.campaign_if_sole_voter()
 
     def request_read_index(self, callback: ReadCallback) -> None:
         """Request a read index. `callback` receives it once it is applied locally, or None on failure.
@@ -205,7 +205,7 @@ class RaftCore:
     def start_leadership_transfer(self, target: str | None = None, reason: str = "requested") -> str:
         """Start a leadership transfer, by default to the most up-to-date voter, and return the target.
 
-        Proposals are rejected until the transfer completes or `transfer_seconds_max` elapses. Raises ProposalRejected.
+        Proposals are rejected until the transfer completes or times out. Raises ProposalRejected.
         """
         successor = self.transfer.begin(target, reason)
         self.wake()
@@ -247,7 +247,7 @@ class RaftCore:
         self.configuration.excluded_by.clear()
         self.elections.record_leader_contact()
         self.raft.step_down()
-        self.elections.campaign_if_alone()
+        self.elections.campaign_if_sole_voter()
 
     def fail(self, error: BaseException) -> None:
         """Stop permanently: nothing more is sent, committed or applied."""
@@ -330,7 +330,7 @@ class RaftCore:
         if self.journal.is_dirty or self.raft.applied_index < commit_index:
             return False
         if self.is_replicating:
-            return all(progress.acked <= commit_index for progress in self.configuration.progress.values())
+            return all(progress.match_index <= commit_index for progress in self.configuration.progress.values())
         return not self.raft.is_leader
 
     def record_free_space(self, free_bytes: int) -> None:
@@ -340,7 +340,7 @@ class RaftCore:
 
     def on_snapshot_installed(self, index: int, term: int) -> None:
         """Reset the log after the state machine has installed a snapshot."""
-        self.journal.restart_at(index, term)
+        self.journal.reset_after_snapshot(index, term)
         self.raft.applied_index = self.raft.commit_index = index
         self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=False)
         self.disks.record_write_result(DiskConsumer.STORE, is_full=False)

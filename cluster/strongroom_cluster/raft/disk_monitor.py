@@ -49,7 +49,7 @@ class DiskMonitor:
         if progress.is_full:
             progress.end_snapshot()
         elif was_full:
-            progress.restart(progress.acked + 1 if progress.acked else progress.next_index)
+            progress.restart(progress.match_index + 1 if progress.match_index else progress.next_index)
         if disk_status is DiskStatus.PLENTY:
             self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
         self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())

@@ -43,13 +43,13 @@ class Elections:
         self._transfer = transfer
         self._deferred_ack = deferred_ack
         self._step_down_reason = REASON_NO_QUORUM
-        self._leader_contact_at = self._leader_since = self._leader_until = now()
+        self._leader_contact_at = self._became_leader_at = self._lost_leadership_at = now()
         self._is_leader_lost = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
         self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
         self._has_won_pre_vote = False
         self._is_transfer = False
-        self._save_retry_at = 0.0
+        self._vote_save_retry_at = 0.0
 
     # Leader contact
 
@@ -81,7 +81,7 @@ class Elections:
         raft, timings = self._raft, self._context.timings
         if (
             not self._is_leader_lost
-            and not raft.is_successor
+            and not raft.is_transfer_target
             and not self._has_won_pre_vote
             and raft.leader is not None
         ):
@@ -100,7 +100,7 @@ class Elections:
     @property
     def _leaderless_seconds(self) -> float:
         """Return the time since this node last heard from a leader or was leader itself."""
-        return now() - max(self._leader_contact_at, self._leader_until)
+        return now() - max(self._leader_contact_at, self._lost_leadership_at)
 
     def enter_term(self, term: int) -> bool:
         """Become a follower in a newer term and return whether the term was persisted.
@@ -111,7 +111,7 @@ class Elections:
         self._cancel_pre_vote()
         self._step_down_reason = REASON_TRANSFERRED if self._transfer.successor is not None else REASON_NEWER_TERM
         try:
-            if now() >= self._save_retry_at:
+            if now() >= self._vote_save_retry_at:
                 self._raft.become_follower(term)
                 return True
         except JournalFull as error:
@@ -151,9 +151,9 @@ class Elections:
         if self._context.space.is_full or self._context.journal.ack_watermark.has_missing_entries:
             # A node that cannot write cannot commit, so a node with disk space should lead. A log that lacks
             # acknowledged entries must never be replicated.
-            raft.is_successor = False
+            raft.is_transfer_target = False
             raft.reset_election_timer()
-        elif raft.is_successor:
+        elif raft.is_transfer_target:
             self._is_transfer = True
         elif raft.election_deadline >= now():
             self._has_won_pre_vote = False
@@ -178,7 +178,7 @@ class Elections:
             if peer != context.name:
                 context.network.send(peer, request)
 
-    def campaign_if_alone(self) -> None:
+    def campaign_if_sole_voter(self) -> None:
         """Campaign immediately if this node is the only voter."""
         if self._configuration.is_voter and len(self._configuration.members.voters) == 1:
             self._raft.election_deadline = now() - 1
@@ -237,7 +237,7 @@ class Elections:
         If both nodes are running a pre-vote, the one with the lower ID continues.
         """
         is_in_pre_vote = self._pre_votes is not None or self._has_won_pre_vote
-        if (is_in_pre_vote and self._context.name < peer) or self._raft.is_successor:
+        if (is_in_pre_vote and self._context.name < peer) or self._raft.is_transfer_target:
             return
         self._cancel_pre_vote()
         delay = self._context.timings.compute_pre_vote_delay(self._context.random())
@@ -262,8 +262,8 @@ class Elections:
 
     def _record_save_failure(self, error: JournalFull) -> None:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
-        if self._save_retry_at <= now():
-            self._save_retry_at = now() + RETRY_SECONDS
+        if self._vote_save_retry_at <= now():
+            self._vote_save_retry_at = now() + RETRY_SECONDS
             self._context.events.log(RaftEvent.VOTE_NOT_SAVED, term=self._raft.term, reason=str(error))
 
     # Callbacks that pysyncobj invokes
@@ -275,13 +275,13 @@ class Elections:
 
     def grant_vote(self, peer: str, term: int) -> None:
         """Grant this node's vote to a candidate."""
-        self._context.events.log(RaftEvent.VOTE, peer=peer, term=term)
+        self._context.events.log(RaftEvent.VOTE_GRANTED, peer=peer, term=term)
         self._context.network.send(peer, wire.Vote(term))
 
     def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
         self._context.stats.elections_started += 1
-        self._context.events.log(RaftEvent.ELECTION, term=self._raft.term, is_transfer=self._is_transfer)
+        self._context.events.log(RaftEvent.ELECTION_STARTED, term=self._raft.term, is_transfer=self._is_transfer)
 
     def on_became_leader(self) -> None:
         """Record that this node won the election, and log who voted for it."""
@@ -289,15 +289,15 @@ class Elections:
         votes = ",".join(sorted({self._context.name, *self._votes}))
         self._context.events.log(RaftEvent.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
         self._context.stats.elections_won += 1
-        self._leader_since = now()
+        self._became_leader_at = now()
         self._step_down_reason = REASON_NO_QUORUM
 
     def on_lost_leadership(self) -> None:
         """Record that this node lost leadership, and log the reason."""
         self._transfer.on_lost_leadership()
-        self._leader_until = now()
+        self._lost_leadership_at = now()
         stats = self._context.stats
-        stats.leadership_seconds.observe(self._leader_until - self._leader_since)
+        stats.leadership_seconds.observe(self._lost_leadership_at - self._became_leader_at)
         stats.quorums_lost += self._step_down_reason is REASON_NO_QUORUM
         self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._step_down_reason)
         self._step_down_reason = REASON_NO_QUORUM

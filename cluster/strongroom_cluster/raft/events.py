@@ -21,8 +21,8 @@ class RaftEvent(StrEnum):
     PRE_VOTE_REQUESTED = "pre-vote requested"
     PRE_VOTE_GRANTED = "pre-vote granted"
     PRE_VOTE_REJECTED = "pre-vote rejected"
-    ELECTION = "election started"
-    VOTE = "vote granted"
+    ELECTION_STARTED = "election started"
+    VOTE_GRANTED = "vote granted"
     VOTE_NOT_SAVED = "term and vote not saved"
     ELECTED = "elected leader"
     FOLLOWING_LEADER = "following leader"
@@ -33,7 +33,7 @@ class RaftEvent(StrEnum):
     DISCONNECTED = "peer disconnected"
     UNREACHABLE = "peer unreachable"
     CONFLICT = "log conflict truncated"
-    MEMBERS = "members changed"
+    MEMBERS_CHANGED = "members changed"
     SNAPSHOT_STARTED = "snapshot transfer started"
     SNAPSHOT_SENDING = "sending snapshot"
     SNAPSHOT_SENT = "snapshot sent"
@@ -46,7 +46,7 @@ class RaftEvent(StrEnum):
     DISK_RECOVERED = "disk has space again"
     PEER_DISK_STATUS = "peer disk space changed"
     EXCLUDED = "peers report that this node was removed"
-    INCLUDED = "peer reports that this node is a member again"
+    MEMBER_AGAIN = "peer reports that this node is a member again"
     STOPPED = "consensus stopped"
 
 
@@ -59,25 +59,27 @@ class EventSpec(NamedTuple):
 
 
 # Minimum interval while there is no leader.
-_LEADERLESS_SECONDS: Final = 10.0
+_LEADERLESS_INTERVAL_SECONDS: Final = 10.0
 # Minimum interval per peer for a flapping connection.
-_FLAPPING_SECONDS: Final = 5.0
+_FLAPPING_INTERVAL_SECONDS: Final = 5.0
 # Minimum interval per unreachable peer. It is long because a machine may be down for days.
-_UNREACHABLE_SECONDS: Final = 60.0
+_UNREACHABLE_INTERVAL_SECONDS: Final = 60.0
 
 EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.NO_LEADER: EventSpec(
-        "This node has had no contact with a leader for the given number of seconds", _LEADERLESS_SECONDS
+        "This node has had no contact with a leader for the given number of seconds", _LEADERLESS_INTERVAL_SECONDS
     ),
-    RaftEvent.PRE_VOTE_REQUESTED: EventSpec("This node requested pre-votes for the given term", _LEADERLESS_SECONDS),
-    RaftEvent.PRE_VOTE_GRANTED: EventSpec("This node would vote for the peer", _LEADERLESS_SECONDS),
+    RaftEvent.PRE_VOTE_REQUESTED: EventSpec(
+        "This node requested pre-votes for the given term", _LEADERLESS_INTERVAL_SECONDS
+    ),
+    RaftEvent.PRE_VOTE_GRANTED: EventSpec("This node would vote for the peer", _LEADERLESS_INTERVAL_SECONDS),
     RaftEvent.PRE_VOTE_REJECTED: EventSpec(
-        "This node would not vote for the peer, for the given reason", _LEADERLESS_SECONDS
+        "This node would not vote for the peer, for the given reason", _LEADERLESS_INTERVAL_SECONDS
     ),
-    RaftEvent.ELECTION: EventSpec(
+    RaftEvent.ELECTION_STARTED: EventSpec(
         "This node is a candidate, after a successful pre-vote or a leadership transfer", 1.0
     ),
-    RaftEvent.VOTE: EventSpec("This node voted for the peer in the given term"),
+    RaftEvent.VOTE_GRANTED: EventSpec("This node voted for the peer in the given term"),
     RaftEvent.VOTE_NOT_SAVED: EventSpec(
         "The disk has no space to store the term and the vote, so no vote is cast", 0.0, "warning"
     ),
@@ -86,11 +88,13 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.TRANSFER_STARTED: EventSpec("This node is transferring leadership to the peer, for the given reason"),
     RaftEvent.TRANSFER_FAILED: EventSpec("The leadership transfer failed or timed out", 0.0, "warning"),
     RaftEvent.STEPPED_DOWN: EventSpec("This node is no longer the leader, for the given reason"),
-    RaftEvent.CONNECTED: EventSpec("This node can send messages to the peer", _FLAPPING_SECONDS),
-    RaftEvent.DISCONNECTED: EventSpec("This node can no longer send messages to the peer", _FLAPPING_SECONDS),
-    RaftEvent.UNREACHABLE: EventSpec("The peer has been unreachable for five seconds", _UNREACHABLE_SECONDS, "warning"),
+    RaftEvent.CONNECTED: EventSpec("This node can send messages to the peer", _FLAPPING_INTERVAL_SECONDS),
+    RaftEvent.DISCONNECTED: EventSpec("This node can no longer send messages to the peer", _FLAPPING_INTERVAL_SECONDS),
+    RaftEvent.UNREACHABLE: EventSpec(
+        "The peer has been unreachable for five seconds", _UNREACHABLE_INTERVAL_SECONDS, "warning"
+    ),
     RaftEvent.CONFLICT: EventSpec("The leader's entries replaced uncommitted local entries"),
-    RaftEvent.MEMBERS: EventSpec("The cluster now has the given voters and learners"),
+    RaftEvent.MEMBERS_CHANGED: EventSpec("The cluster now has the given voters and learners"),
     RaftEvent.SNAPSHOT_STARTED: EventSpec(
         "The peer needs a snapshot, because the log no longer has its missing entries"
     ),
@@ -107,16 +111,18 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
         "The journal or the store cannot grow, so this node waits for space", 0.0, "warning"
     ),
     RaftEvent.DISK_RECOVERED: EventSpec("This node can write again"),
-    RaftEvent.PEER_DISK_STATUS: EventSpec("The peer's free space changed: plenty, low or none", _FLAPPING_SECONDS),
+    RaftEvent.PEER_DISK_STATUS: EventSpec(
+        "The peer's free space changed: plenty, low or none", _FLAPPING_INTERVAL_SECONDS
+    ),
     RaftEvent.EXCLUDED: EventSpec("This node was removed while it was down", 0.0, "warning"),
-    RaftEvent.INCLUDED: EventSpec("This node is a member again"),
+    RaftEvent.MEMBER_AGAIN: EventSpec("This node is a member again"),
     RaftEvent.STOPPED: EventSpec("Raft stopped after a failure that left this node's state unreliable", 0.0, "error"),
 }
 
 # A new leader resets the rate limit of these events, ready for the next failover.
 _FAILOVER_EVENTS: Final = frozenset({
     RaftEvent.NO_LEADER, RaftEvent.PRE_VOTE_REQUESTED, RaftEvent.PRE_VOTE_GRANTED, RaftEvent.PRE_VOTE_REJECTED,
-    RaftEvent.ELECTION })  # fmt: skip
+    RaftEvent.ELECTION_STARTED })  # fmt: skip
 
 
 class RaftEventLogger:

@@ -18,7 +18,7 @@ class JournalWriter:
     def __init__(self, context: RaftContext, core: RaftCore) -> None:
         self._context = context
         self._core = core
-        self._synced_at = 0.0
+        self._last_sync_started_at = 0.0
         self._sync_future: asyncio.Future[float] | None = None
         self._executor: ThreadPoolExecutor | None = None
 
@@ -28,8 +28,8 @@ class JournalWriter:
         if batch is None:
             return
         self._context.stats.sync_entries.observe(len(batch.steps))
-        started_at, previous_sync_at = now(), self._synced_at
-        self._synced_at = started_at
+        started_at, previous_sync_at = now(), self._last_sync_started_at
+        self._last_sync_started_at = started_at
         if not self._context.sync_speed.is_slow and started_at - previous_sync_at < SYNC_IDLE_SECONDS:
             try:
                 self._record_sync_duration(_write_timed(self._context.journal, batch))

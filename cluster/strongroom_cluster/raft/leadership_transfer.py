@@ -34,7 +34,7 @@ class LeadershipTransfer:
         candidates = [name for name in eligible if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no connected voter with free disk space can take over")
-        successor = max(candidates, key=lambda name: voters[name].acked)
+        successor = max(candidates, key=lambda name: voters[name].match_index)
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor
         self._started_at = now()
@@ -49,11 +49,11 @@ class LeadershipTransfer:
         if successor is None:
             return
         progress = self._configuration.progress.get(successor)
-        deadline = self._started_at + self._context.timings.transfer_seconds_max
+        deadline = self._started_at + self._context.timings.transfer_timeout_seconds
         if progress is None or progress.is_full or current_time >= deadline:
             self.successor = None
             self._context.events.log(RaftEvent.TRANSFER_FAILED, peer=successor, term=self._raft.term)
-        elif progress.acked == self._context.journal.last_index:
+        elif progress.match_index == self._context.journal.last_index:
             self._context.network.send(successor, wire.TimeoutNow(self._raft.term))
 
     def end(self) -> None:

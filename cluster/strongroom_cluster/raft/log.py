@@ -31,7 +31,7 @@ class RaftLog(NotifyingLog):
     no other interface.
     """
 
-    is_behind = False  # followers learn that an entry is committed after the leader has applied it
+    is_behind = False  # the leader never lags its followers: it applies an entry before they learn of the commit
 
     def __init__(
         self,
@@ -46,8 +46,8 @@ class RaftLog(NotifyingLog):
         self._machine = context.machine
         self._on_failure = on_failure
         self._free_bytes = free_bytes
-        self._next_check_at = 0.0
-        self._is_woken = False
+        self._next_disk_check_at = 0.0
+        self._is_wake_scheduled = False
         self._is_running = False
         self._loop: asyncio.AbstractEventLoop
         self._tick_handle: asyncio.TimerHandle | None = None
@@ -135,7 +135,7 @@ class RaftLog(NotifyingLog):
 
     @property
     def is_membership_current(self) -> bool:
-        """Return whether this node is leader or hears from one. Otherwise an unknown peer may be a new member."""
+        """Return whether this node is leader or follows one. If not, its member list may lack a new member."""
         return self.core.raft.is_leader or self.core.elections.is_following
 
     async def start(self) -> None:
@@ -151,7 +151,7 @@ class RaftLog(NotifyingLog):
         self._notifier.on_full.append(listener)
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
-        """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_seconds_max`."""
+        """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_timeout_seconds`."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._proposals.is_full or not self._is_running:
             self.stats.rejected += 1
@@ -190,8 +190,8 @@ class RaftLog(NotifyingLog):
     def confirm_leadership(self, term: int) -> "asyncio.Future[int | None] | None":
         """Start verifying that no other node has been active since the start of `term`.
 
-        If so, every acknowledged write is applied on this node. Return None if that is already certain. Otherwise
-        return a future, which resolves to None if verification fails. Calls are batched as in `read_index`.
+        Success means that this node has applied every acknowledged write. Return None if no verification is needed.
+        Otherwise return a future, which resolves to None if verification fails. Calls are batched as in `read_index`.
         """
         if not (self._is_running and self.core.raft.is_leader and self.core.raft.term == term):
             rejection: asyncio.Future[int | None] = self._loop.create_future()
@@ -223,7 +223,7 @@ class RaftLog(NotifyingLog):
     async def change_members(self, change: Callable[[Members], Members]) -> int:
         """Apply `change` to the configuration and return the entry's index once it is committed.
 
-        Raises MembershipChangeRejected, ProposalRejected, or ProposalOutcomeUnknown after `commit_seconds_max`.
+        Raises MembershipChangeRejected, ProposalRejected, or ProposalOutcomeUnknown after `commit_timeout_seconds`.
         """
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         index = self.core.change_members(
@@ -259,7 +259,7 @@ class RaftLog(NotifyingLog):
         except ProposalRejected:
             return not self.core.raft.is_leader
         self._publish_state()
-        deadline = now() + self._timings.transfer_seconds_max
+        deadline = now() + self._timings.transfer_timeout_seconds
         while self.core.raft.is_leader and now() < deadline and self.core.failure is None:  # noqa: ASYNC110  -- polls once per tick
             await asyncio.sleep(self._timings.tick_seconds)
         return not self.core.raft.is_leader
@@ -306,11 +306,11 @@ class RaftLog(NotifyingLog):
         """Return whether a read index may be waiting for a node that is alive but stalled."""
         return self.core.stalls.has_stalled_peer
 
-    # Driving
+    # Running the core on the event loop
 
     def _wake(self) -> None:
-        if not self._is_woken and self._is_running:
-            self._is_woken = True
+        if not self._is_wake_scheduled and self._is_running:
+            self._is_wake_scheduled = True
             # Skip one loop iteration, so that requests that arrived during this one are handled first and do not wait
             # while a large command is applied.
             self._loop.call_soon(self._loop.call_soon, self._handle_wake)
@@ -318,8 +318,8 @@ class RaftLog(NotifyingLog):
     def _tick(self) -> None:
         if self._is_running:
             current_time = now()
-            if current_time >= self._next_check_at:
-                self._next_check_at = current_time + RETRY_SECONDS
+            if current_time >= self._next_disk_check_at:
+                self._next_disk_check_at = current_time + RETRY_SECONDS
                 self._record_free_space()
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
@@ -335,7 +335,7 @@ class RaftLog(NotifyingLog):
             _log.warning("cannot determine free disk space", node=self.core.name, error=str(error))
 
     def _handle_wake(self) -> None:
-        self._is_woken = False
+        self._is_wake_scheduled = False
         if self.core.has_only_entries_to_write:
             self._write_journal()  # which wakes the log again
         else:

@@ -12,14 +12,14 @@ from strongroom_cluster.raft.messages import AppendEntries, LogEntry
 
 
 @dataclass(frozen=True, slots=True)
-class Corrections:
+class SyncObjFixes:
     """Fixes to pysyncobj that a test can disable, to verify that the simulator detects the bugs they prevent."""
 
     term_tagged_acks: bool = True
     truncates_conflicts_only: bool = True
 
 
-ALL_CORRECTIONS: Final = Corrections()
+ALL_SYNCOBJ_FIXES: Final = SyncObjFixes()
 
 
 class DeferredAck:

@@ -123,7 +123,7 @@ class SnapshotAck(_RaftMessage, frozen=True, tag=8):
 
 
 class StagePart(_RaftMessage, frozen=True, tag=12):
-    """A chunk of a state to restore. The receiver stages it next to the store until a restore entry is applied."""
+    """A chunk of a snapshot to restore. The receiver stores (*stages*) it until a restore entry is applied."""
 
     term: Number
     stage: StageId

@@ -76,10 +76,10 @@ class OutgoingSnapshot:
 
 @dataclass(slots=True)
 class FollowerProgress:
-    """One follower's progress. `acked` is its durable `matchIndex` in this term; `next_index` is its `nextIndex`."""
+    """One follower's progress. `match_index` is the last entry that it has durably stored, as reported in this term."""
 
     next_index: int
-    acked: int = 0
+    match_index: int = 0
     round: int = 0  # latest round that the follower responded to
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
@@ -107,9 +107,9 @@ class FollowerProgress:
     def on_accepted(self, next_index: int, acked_round: int) -> None:
         """Record that the follower has all entries below `next_index`. Later entries stay in flight."""
         self.accepted_round = max(self.accepted_round, acked_round)
-        self.acked = max(self.acked, next_index - 1)
+        self.match_index = max(self.match_index, next_index - 1)
         self.next_index = max(self.next_index, next_index)
-        while self._in_flight and self._in_flight[0][0] <= self.acked:
+        while self._in_flight and self._in_flight[0][0] <= self.match_index:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
 
     def on_rejected(self, next_index: int, rejected_round: int, current_round: int) -> bool:
@@ -117,15 +117,15 @@ class FollowerProgress:
 
         A rejection is stale if its message was sent before the last restart. A rejection that requests acknowledged
         entries is also stale, unless its message is newer than the last accepted one. In that case the follower has
-        lost entries, and `acked` is lowered.
+        lost entries, and `match_index` is lowered.
         """
         if rejected_round < self.probe_round or next_index >= self.next_index:
             return False
-        if next_index <= self.acked and rejected_round > self.accepted_round:
-            self.acked = next_index - 1
-        elif self.next_index <= self.acked + 1:
+        if next_index <= self.match_index and rejected_round > self.accepted_round:
+            self.match_index = next_index - 1
+        elif self.next_index <= self.match_index + 1:
             return False
-        self.restart(max(next_index, self.acked + 1))
+        self.restart(max(next_index, self.match_index + 1))
         self.probe_round = current_round + 1
         return True
 

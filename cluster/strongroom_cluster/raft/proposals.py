@@ -34,11 +34,11 @@ class InFlightProposals:
         return len(self._proposals) >= IN_FLIGHT_MAX
 
     def add(self, index: int, future: asyncio.Future[int]) -> None:
-        """Track a proposal, which times out after `commit_seconds_max` unless it is resolved first.
+        """Track a proposal, which times out after `commit_timeout_seconds` unless it is resolved.
 
         This node's own stalls do not count toward the timeout, because a leader steps down when a proposal times out.
         """
-        deadline = now() - self._core.stalls.own_stall_seconds + self._context.timings.commit_seconds_max
+        deadline = now() - self._core.stalls.own_stall_seconds + self._context.timings.commit_timeout_seconds
         self._proposals.append(_Proposal(deadline, index, future))
 
     def drop_resolved(self) -> None:
@@ -50,7 +50,7 @@ class InFlightProposals:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
         current_time -= self._core.stalls.own_stall_seconds
         if is_disk_full:
-            current_time += self._context.timings.commit_seconds_max - DISK_FULL_TIMEOUT_SECONDS
+            current_time += self._context.timings.commit_timeout_seconds - DISK_FULL_TIMEOUT_SECONDS
         in_flight = self._proposals
         while in_flight and (in_flight[0].future.done() or in_flight[0].deadline <= current_time):
             proposal = in_flight.popleft()

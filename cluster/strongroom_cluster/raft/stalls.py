@@ -19,11 +19,11 @@ class StallTolerance:
         self._raft = raft
         self._elections = elections
         self._pumped_at = now()
-        self._notice_at = float("-inf")
+        self._last_notice_at = float("-inf")
 
     @property
     def term(self) -> int:
-        """Return the term for this node's notices, or 0 if it knows no leader.
+        """Return the term to send in this node's stall notices, or 0 if it knows no leader.
 
         A former leader must send no notices: its followers would wait for it, and deny every pre-vote meanwhile.
         """
@@ -32,17 +32,17 @@ class StallTolerance:
     @property
     def has_stalled_peer(self) -> bool:
         """Return whether this node's leader, or one of its followers, is stalled."""
-        return now() - self._notice_at < self._timings.election_seconds_min
+        return now() - self._last_notice_at < self._timings.election_seconds_min
 
     def on_notice(self, peer: str, term: int) -> None:
-        """Count a peer's notice as a heartbeat from the leader, or as a follower's response for CheckQuorum."""
+        """Count a peer's stall notice as a heartbeat from the leader, or as a follower's response for CheckQuorum."""
         if term != self._raft.term:
             return
         if self._raft.is_leader:
             self._raft.record_alive(peer)
         elif not self._elections.on_leader_stalled(peer):
             return
-        self._notice_at = now()
+        self._last_notice_at = now()
 
     def compensate_for_own_stall(self) -> None:
         """Extend the timeouts by the time in which this node could neither send nor read. Call before each tick.

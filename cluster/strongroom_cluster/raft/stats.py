@@ -28,7 +28,7 @@ class RaftStats:
     commit_seconds: ObservationRing = field(default_factory=ObservationRing)  # from proposal to acknowledgment
     apply_seconds: ObservationRing = field(default_factory=ObservationRing)  # per batch of entries
     apply_entries: ObservationRing = field(default_factory=ObservationRing)
-    sync_seconds: ObservationRing = field(default_factory=ObservationRing)  # writing and syncing the journal
+    sync_seconds: ObservationRing = field(default_factory=ObservationRing)  # per journal write and sync
     sync_entries: ObservationRing = field(default_factory=ObservationRing)
     # Leadership
     heartbeats_missed: int = 0  # election timeouts without contact from a leader
@@ -37,7 +37,7 @@ class RaftStats:
     quorums_lost: int = 0  # step-downs because no majority responded
     leaders_followed: int = 0  # leader changes seen as a follower
     leadership_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
-    transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
+    transfer_seconds: ObservationRing = field(default_factory=ObservationRing)  # per leadership transfer
     # Time since each voter responded, sampled every second.
     contact_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Reads

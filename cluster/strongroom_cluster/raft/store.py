@@ -64,7 +64,7 @@ from strongroom_storage.files import free_bytes, is_disk_full_error
 
 _log = structlog.get_logger("strongroom.store")
 
-OnFailure = Callable[[BaseException], None]
+FailureCallback = Callable[[BaseException], None]
 Clock = Callable[[], float]
 
 # Grace period in which a removed node can still receive responses to requests that it forwarded.
@@ -91,7 +91,7 @@ class RaftSettings:
     reserve_bytes: int | None = None  # disk reserve; None derives it from the disk size
 
 
-class StateSources(NamedTuple):
+class StateComponents(NamedTuple):
     """The state machine, the snapshots and staged states that can replace its store, and its applied entries."""
 
     machine: RaftStateMachine
@@ -108,31 +108,31 @@ class RaftStore:
     """
 
     def __init__(
-        self, settings: RaftSettings, files: StoreFiles, sources: StateSources, log: RaftLog, transport: MTLSTransport,
-        clock: Clock, handle_forwarded: ForwardHandler,
+        self, settings: RaftSettings, files: StoreFiles, components: StateComponents, log: RaftLog,
+        transport: MTLSTransport, clock: Clock, handle_forwarded: ForwardHandler,
     ) -> None:  # fmt: skip
         self.settings = settings
         self.backend = files.backend
         self.log = log
         self.group_commit = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
-        self.barrier = Barrier(files.backend, self.group_commit, clock, lambda number: number <= log.members.format)
+        self.barrier = Barrier(files.backend, self.group_commit, clock, lambda required: required <= log.members.format)
         self._transport = transport
         self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
-        self.stages = sources.stages
-        self.history = sources.history
-        self.traces = sources.machine.machine.traces
+        self.stages = components.stages
+        self.history = components.history
+        self.traces = components.machine.machine.traces
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
-        self._sources = sources
-        self._saved_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
+        self._components = components
+        self._startup_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
         log.watch_leader(self._on_leader_change)
         log.watch_disk_full(self.group_commit.reject_queued_writes)
-        sources.machine.on_replaced.append(self._on_store_replaced)
+        components.machine.on_replaced.append(self._on_store_replaced)
 
     def _describe_disk_shortage(self) -> str:
         core = self.log.core
@@ -197,7 +197,7 @@ class RaftStore:
         await self.log.close()
         self.log.core.journal.ack_watermark.close()
         self.barrier.seal()
-        self._sources.snapshots.close()
+        self._components.snapshots.close()
         self.stages.close()
         await self._files.close(is_clean=self.log.state is not LeadershipState.FAILED)
 
@@ -225,7 +225,7 @@ class RaftStore:
         self.peer_connections.set_silent(is_silent=is_silent)
 
     def _on_leader_change(self, leader: str | None) -> None:
-        self.peer_connections.publish_role()
+        self.peer_connections.report_leader_change()
         if leader is not None:
             is_self = leader == self.settings.node_id
             self.peer_connections.connect_to_leader(
@@ -234,7 +234,7 @@ class RaftStore:
 
     def open_read_view(self) -> tuple[LMDBReadView, int, int]:
         """Return a view of the current state, readable on another thread, and its last applied index and term."""
-        machine = self._sources.machine
+        machine = self._components.machine
         return self._files.backend.open_read_view(), machine.applied_index, machine.applied_term
 
     def _on_store_replaced(self) -> None:
@@ -249,21 +249,21 @@ class RaftStore:
             # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_REMOVAL_GRACE_SECONDS, self.peer_connections.disconnect_non_members)
         records = [self.backend.get(key) for key in _STARTUP_KEYS]
-        if records != self._saved_records:
+        if records != self._startup_records:
             try:
                 save_commit_index(self._files.store_directory.path, index)
             except OSError as error:
                 if not is_disk_full_error(error):
                     raise
                 return  # retried after every applied entry until it succeeds
-            self._saved_records = records
+            self._startup_records = records
 
 
 def open_raft_store(
     path: Path,
     settings: RaftSettings,
     *,
-    on_failure: OnFailure = lambda _error: None,
+    on_failure: FailureCallback = lambda _error: None,
     clock: Clock = time.time,
     handle_forwarded: ForwardHandler = reject_request,
 ) -> RaftStore:
@@ -284,27 +284,27 @@ def open_raft_store(
 
 
 def _open_store(
-    path: Path, settings: RaftSettings, on_failure: OnFailure, clock: Clock, handler: ForwardHandler
+    path: Path, settings: RaftSettings, on_failure: FailureCallback, clock: Clock, handler: ForwardHandler
 ) -> RaftStore:
     directory = StoreDirectory(path)
     stats = RaftStats()
     transport = MTLSTransport(settings.node_id, settings.timings, stats.traffic)
-    with ExitStack() as undo:
-        undo.callback(directory.unlock)
+    with ExitStack() as cleanup:
+        cleanup.callback(directory.unlock)
         finish_installation(directory)
         finish_interrupted_restore(directory)
         backend, journal = _open_files(directory)
-        undo.callback(backend.close)
-        undo.callback(journal.close)
+        cleanup.callback(backend.close)
+        cleanup.callback(journal.close)
         machine = StateMachine(backend)
         _require_raft_store(path, machine)
         snapshots = FileSnapshots(directory, backend, machine)
-        undo.callback(snapshots.close)
+        cleanup.callback(snapshots.close)
         stages = FileStagedStates(directory, backend)
-        undo.callback(stages.close)
+        cleanup.callback(stages.close)
         raft_machine = RaftStateMachine(machine, snapshots, stages)
         watermark = FileWatermark(path / WATERMARK_FILE)
-        undo.callback(watermark.close)
+        cleanup.callback(watermark.close)
         if journal.last_index < machine.applied_index and watermark.load()[0] > EMPTY_LOG_END:
             journal.reset_to_applied_index(backend, machine.applied_index)
         _replay_committed(raft_machine, journal, load_commit_index(path))
@@ -330,7 +330,7 @@ def _open_store(
             on_recovery_completed=lambda: end_quorum_recovery(path),
         )
         log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
-        undo.pop_all()
+        cleanup.pop_all()
     checkpointer = Checkpointer(
         path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min,
         context.sync_speed,
@@ -339,8 +339,8 @@ def _open_store(
     log.after_apply(checkpointer.after_apply)
     log.watch_leader(lambda _leader: transport.disconnect_non_members())
     files = StoreFiles(directory, backend, journal, checkpointer)
-    sources = StateSources(raft_machine, snapshots, stages, checkpointer.history)
-    return RaftStore(settings, files, sources, log, transport, clock, handler)
+    components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
+    return RaftStore(settings, files, components, log, transport, clock, handler)
 
 
 def _prepare_recovery(
@@ -393,15 +393,15 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
         RaftFileJournal(directory, trusted_index=0, rewrite=False).close()
     elif source is not StoreSource.LIVE:
         _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
-    with ExitStack() as undo:
+    with ExitStack() as cleanup:
         backend = LMDBBackend(directory.live)
-        undo.callback(backend.close)
+        cleanup.callback(backend.close)
         applied_index = StateMachine(backend).applied_index
         trusted_index = applied_index if source is StoreSource.LIVE else 0
         journal = RaftFileJournal(directory, trusted_index=trusted_index, rewrite=not was_clean)
-        undo.callback(journal.close)
+        cleanup.callback(journal.close)
         directory.write_marker(is_clean=False)
-        undo.pop_all()
+        cleanup.pop_all()
     return backend, journal
 
 

@@ -18,7 +18,7 @@ from pysyncobj.version import VERSION
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.raft.clock import now
-from strongroom_cluster.raft.context import LibraryCallbacks, RaftContext
+from strongroom_cluster.raft.context import RaftContext, SyncObjCallbacks
 
 REQUIRED_VERSION: Final = "0.3.17"
 
@@ -112,12 +112,12 @@ patch_library()
 class TransportAdapter:
     """The transport that pysyncobj sees.
 
-    It turns outgoing messages into `LibraryCallbacks` calls and delivers nothing.
+    It turns outgoing messages into `SyncObjCallbacks` calls and delivers nothing.
     """
 
     ready = True
 
-    def __init__(self, callbacks: LibraryCallbacks) -> None:
+    def __init__(self, callbacks: SyncObjCallbacks) -> None:
         self._callbacks = callbacks
 
     def send(self, node: Node, message: dict[str, Any]) -> bool:
@@ -169,29 +169,29 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     applied_index: int
     noop_index: int  # the no-op entry that starts this node's latest term as leader
     election_deadline: float  # when the election timeout elapses
-    is_successor: bool  # whether the leader has sent this node TimeoutNow
+    is_transfer_target: bool  # whether the leader has sent this node TimeoutNow
 
     _SyncObj__raftCurrentTerm = _alias_attribute("term")
     _SyncObj__raftCommitIndex = _alias_attribute("commit_index")
     _SyncObj__raftLastApplied = _alias_attribute("applied_index")
     _SyncObj__noopIDx = _alias_attribute("noop_index")
     _SyncObj__raftElectionDeadline = _alias_attribute("election_deadline")
-    _SyncObj__transferInProgress = _alias_attribute("is_successor")
+    _SyncObj__transferInProgress = _alias_attribute("is_transfer_target")
 
-    def __init__(self, context: RaftContext, callbacks: LibraryCallbacks) -> None:
+    def __init__(self, context: RaftContext, callbacks: SyncObjCallbacks) -> None:
         self._callbacks = callbacks
         self._random = context.random
         self._journal = context.journal
         self._timings = timings = context.timings
         self._nodes: dict[str, Node] = {}
-        self._responded_at: dict[str, float] = {}  # pysyncobj's own times also count stall notices
+        self._responded_at: dict[str, float] = {}  # pysyncobj's response times are also updated by stall notices
         conf = SyncObjConf(
             autoTick=False,
             journalFile=context.journal,
             raftMinTimeout=timings.election_seconds_min,
             raftMaxTimeout=timings.election_seconds_max,
             appendEntriesPeriod=timings.heartbeat_seconds,
-            leaderFallbackTimeout=timings.quorum_seconds_max,
+            leaderFallbackTimeout=timings.quorum_timeout_seconds,
             connectionTimeout=timings.election_seconds_max,
             appendEntriesUseBatch=True,
             commandsWaitLeader=False,
@@ -272,11 +272,11 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         if peer in self._responded_at:
             self._SyncObj__lastResponseTime[self._node(peer)] = now()
 
-    def extend_quorum_timeout(self, seconds: float) -> None:
+    def extend_quorum_timeout(self, extra_seconds: float) -> None:
         """Give the followers more time to respond before this leader steps down."""
         times, current_time = self._SyncObj__lastResponseTime, now()
         for node, responded_at in times.items():
-            times[node] = min(responded_at + seconds, current_time)
+            times[node] = min(responded_at + extra_seconds, current_time)
 
     def get_last_response_time(self, peer: str, default: float) -> float:
         """Return when a follower last responded to this leader, or `default` if it never has."""
@@ -328,7 +328,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     def become_follower(self, term: int) -> None:
         """Become a follower in a newer term. Raises JournalFull without changing anything."""
         self._SyncObj__setCurrentTerm(term, None)
-        self.is_successor = False
+        self.is_transfer_target = False
         self._SyncObj__setState(FOLLOWER)
         self.leader = None
 
@@ -344,7 +344,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
 
     def postpone_election(self) -> None:
         """Reset the election timer as AppendEntries does, unless this node is the target of a leadership transfer."""
-        if not self.is_successor:
+        if not self.is_transfer_target:
             self.reset_election_timer()
 
     # Overrides of private names

@@ -16,7 +16,7 @@ MULTIPLIER_MAX: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class RaftTimings:
-    """Raft timings in seconds. By default, failover takes 0.1 to 0.2 s after a leader crash, or 1 s after a pause.
+    """Raft timings in seconds. By default, failover takes 0.1 to 0.2 s after a leader crash, or 1 s after a freeze.
 
     Raises ValueError for values that would prevent successful elections or stable leadership.
     """
@@ -26,15 +26,15 @@ class RaftTimings:
     heartbeat_seconds: float = 0.05
     # CheckQuorum: a leader steps down if no majority responds for this long. At most the minimum election timeout, so
     # that a partitioned leader usually steps down before another is elected.
-    quorum_seconds_max: float = 0.3
+    quorum_timeout_seconds: float = 0.3
     # Interval between ticks. A follower that hears from its leader ticks half as often.
     tick_seconds: float = 0.03
-    connect_seconds_max: float = 1.0
-    reconnect_seconds: float = 0.1
-    # A proposal that is unresolved after this long is reported as unknown.
-    commit_seconds_max: float = 10.0
-    read_seconds_max: float = 5.0
-    transfer_seconds_max: float = 2.0
+    connect_timeout_seconds: float = 1.0
+    reconnect_delay_seconds: float = 0.1
+    # A proposal that is unresolved after this long fails with an unknown outcome.
+    commit_timeout_seconds: float = 10.0
+    read_timeout_seconds: float = 5.0
+    transfer_timeout_seconds: float = 2.0  # for a leadership transfer
 
     def __post_init__(self) -> None:
         """Raise ValueError if the timings are inconsistent."""
@@ -44,10 +44,13 @@ class RaftTimings:
             raise ValueError(
                 "the minimum election timeout must exceed three heartbeat intervals and be less than the maximum"
             )
-        if not self.heartbeat_seconds * 2 < self.quorum_seconds_max <= self.election_seconds_min:
+        if not self.heartbeat_seconds * 2 < self.quorum_timeout_seconds <= self.election_seconds_min:
             raise ValueError("the quorum timeout must be between two heartbeats and the minimum election timeout")
-        timeouts = (self.connect_seconds_max, self.reconnect_seconds, self.transfer_seconds_max)
-        if min(timeouts) <= 0 or min(self.commit_seconds_max, self.read_seconds_max) < self.election_seconds_max:
+        timeouts = (self.connect_timeout_seconds, self.reconnect_delay_seconds, self.transfer_timeout_seconds)
+        if (
+            min(timeouts) <= 0
+            or min(self.commit_timeout_seconds, self.read_timeout_seconds) < self.election_seconds_max
+        ):
             raise ValueError("timeouts must be positive, and client timeouts must cover at least one election")
 
     def compute_lost_leader_delay(self, fraction: float) -> float:
@@ -71,9 +74,9 @@ class RaftTimings:
             election_seconds_min=self.election_seconds_min * factor,
             election_seconds_max=self.election_seconds_max * factor,
             heartbeat_seconds=self.heartbeat_seconds * factor,
-            quorum_seconds_max=self.quorum_seconds_max * factor,
-            transfer_seconds_max=self.transfer_seconds_max * factor,
-            read_seconds_max=max(self.read_seconds_max, self.election_seconds_max * factor),
+            quorum_timeout_seconds=self.quorum_timeout_seconds * factor,
+            transfer_timeout_seconds=self.transfer_timeout_seconds * factor,
+            read_timeout_seconds=max(self.read_timeout_seconds, self.election_seconds_max * factor),
         )
 
 

@@ -1,8 +1,8 @@
 """The Raft transport between nodes, over mutual TLS 1.3.
 
 A frame is length (4, big-endian) | body. Each side's first frame is a greeting. Only the certificate identifies the
-peer, and the handshake determines the format that it reads. A protocol violation closes the connection and is logged
-with a rate limit.
+peer, and ALPN negotiates the format version that the peer supports. A protocol violation closes the connection and is
+logged with a rate limit.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ from strongroom_cluster.tls.rejections import RejectionLog
 PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 
 # The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
-# that. It is identical in all formats.
+# that. The greeting is identical in all format versions.
 GREETING: Final = b"strongroom-raft/1"
 _LENGTH_BYTES: Final = 4
 
@@ -69,7 +69,7 @@ class TransportReceiver(Protocol):
         ...
 
     def on_connected(self, peer: str, peer_format: int) -> None:
-        """Handle a new connection to a peer that reads format `peer_format` and all older formats."""
+        """Handle a new connection to a peer that supports format versions up to `peer_format`."""
         ...
 
     def on_disconnected(self, peer: str) -> None:
@@ -171,7 +171,7 @@ class MTLSTransport:
     async def _keep_connected(self, peer: str) -> None:
         """Dial a peer whenever it is disconnected. The lower ID waits longer, because the other's connection wins."""
         timings = self._timings
-        redial_seconds = timings.reconnect_seconds if self.name > peer else 3 * timings.reconnect_seconds
+        redial_seconds = timings.reconnect_delay_seconds if self.name > peer else 3 * timings.reconnect_delay_seconds
         if self.name < peer:
             await asyncio.sleep(redial_seconds)
         now = asyncio.get_running_loop().time
@@ -182,7 +182,7 @@ class MTLSTransport:
             elif now() >= self._rejected_until.get(peer, 0.0):
                 try:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
-                    async with asyncio.timeout(timings.connect_seconds_max):
+                    async with asyncio.timeout(timings.connect_timeout_seconds):
                         await self._dial(peer)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
@@ -280,11 +280,11 @@ class _Link(asyncio.Protocol):
         self.is_dialed = is_dialed  # whether this node opened the connection
         self.has_retired_ca = False  # whether the peer's CA is no longer trusted
         self.peer = ""
-        self.peer_format = OLDEST_FORMAT  # the latest format that the peer reads
+        self.peer_format = OLDEST_FORMAT  # the latest format version that the peer supports
         self.traffic = PeerTraffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
-        self._has_greeted = False
+        self._has_received_greeting = False
         self.is_closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -304,7 +304,7 @@ class _Link(asyncio.Protocol):
         asyncio.get_running_loop().call_later(GREETING_TIMEOUT_SECONDS, self._require_greeting)
 
     def send_message(self, message: Message) -> None:
-        """Send a message in a format that the peer reads. Drop it if the peer does not support its type."""
+        """Send a message in a format version that the peer supports. Drop it if the peer does not know its type."""
         body = encode(message) if self.peer_format > OLDEST_FORMAT else encode_for_first_release(message)
         if body is not None:
             self.send(body)
@@ -346,7 +346,7 @@ class _Link(asyncio.Protocol):
         try:
             while len(buffer) - offset >= _LENGTH_BYTES and not self.is_closed and self._transport is not None:
                 size = int.from_bytes(buffer[offset : offset + _LENGTH_BYTES], "big")
-                self._require_size(size)
+                self._check_frame_size(size)
                 if len(buffer) - offset - _LENGTH_BYTES < size:
                     break
                 offset += _LENGTH_BYTES + size
@@ -358,17 +358,17 @@ class _Link(asyncio.Protocol):
             return
         del buffer[:offset]
 
-    def _require_size(self, size: int) -> None:
-        if size > (FRAME_BYTES_MAX if self._has_greeted else len(GREETING)):
+    def _check_frame_size(self, size: int) -> None:
+        if size > (FRAME_BYTES_MAX if self._has_received_greeting else len(GREETING)):
             raise MessageInvalid("a frame is too large")
 
     def _require_greeting(self) -> None:
-        if not self._has_greeted and not self.is_closed:
+        if not self._has_received_greeting and not self.is_closed:
             self._owner.rejection_log.report_rejection("timed out waiting for the peer's greeting", self.peer)
             self.abort()
 
     def _handle_frame(self, body: bytes) -> None:
-        if self._has_greeted:
+        if self._has_received_greeting:
             traffic = self.traffic
             traffic.messages_received += 1
             traffic.bytes_received += _LENGTH_BYTES + len(body)
@@ -378,7 +378,7 @@ class _Link(asyncio.Protocol):
                 return
             self._owner.on_message(self.peer, message)
         elif body == GREETING:
-            self._has_greeted = True
+            self._has_received_greeting = True
             self._owner.register_link(self)
         else:
             raise MessageInvalid("the peer uses an unsupported protocol or version")

@@ -40,7 +40,7 @@ class EnvelopeInvalid(ClusterError):
 
 
 class EnvelopeHeader(NamedTuple):
-    """The public keys that a message names. They are not authenticated until it is opened."""
+    """The public keys in a message's header. They are not authenticated until the message is verified."""
 
     receiver: bytes
     sender: bytes
@@ -54,7 +54,7 @@ def read_header(message: bytes) -> EnvelopeHeader:
 
 
 class LinkKeys:
-    """One site's keys for one link, from `KEYS_BYTES` random bytes. It can be used on any thread."""
+    """One site's key pairs for one replication link, built from `KEYS_BYTES` random bytes. Thread-safe."""
 
     def __init__(self, private: bytes) -> None:
         self._decryption_key = X25519PrivateKey.from_private_bytes(private[:_KEY_BYTES])

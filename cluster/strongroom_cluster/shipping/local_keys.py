@@ -32,12 +32,12 @@ LOCAL_PREFIXES: Final = (
 )
 """The records that describe one site's nodes, seal and key holders. They are all that a secondary writes itself."""
 
-_UNSHIPPED: Final = (*LOCAL_PREFIXES, RESERVED, REQUEST_TAG_PREFIX)
+_UNREPLICATED_PREFIXES: Final = (*LOCAL_PREFIXES, RESERVED, REQUEST_TAG_PREFIX)
 
 
 def is_shared_key(key: bytes) -> bool:
-    """Return whether all sites have the same record under a key."""
-    return not key.startswith(_UNSHIPPED)
+    """Return whether the record under a key is replicated to all sites."""
+    return not key.startswith(_UNREPLICATED_PREFIXES)
 
 
 def merge_shared_operations(commands: Iterable[bytes]) -> list[Operation]:
@@ -47,4 +47,4 @@ def merge_shared_operations(commands: Iterable[bytes]) -> list[Operation]:
         if command:
             keys_and_payloads = decode_write(command)
             merged.update(zip(keys_and_payloads[::2], keys_and_payloads[1::2], strict=True))
-    return [(key, payload) for key, payload in merged.items() if key and not key.startswith(_UNSHIPPED)]
+    return [(key, payload) for key, payload in merged.items() if key and not key.startswith(_UNREPLICATED_PREFIXES)]

@@ -24,7 +24,7 @@ SESSION_TTL_SECONDS: Final = 600.0
 """A session's lifetime, which limits the use of a stolen key. One key agreement per 3,000 pulls is negligible."""
 
 SESSIONS_PER_LINK_MAX: Final = 8
-"""The most cached sessions per link: one for the other site's active node, and one per node after an unseal."""
+"""The limit of cached sessions per link: one for the other site's active node, and one per node after an unseal."""
 
 
 class LinkSession:
@@ -44,8 +44,8 @@ class LinkSession:
         """Return whether the session must no longer be used for a new request."""
         return now >= self._expires_at
 
-    def is_named_by(self, message: bytes) -> bool:
-        """Return whether the unauthenticated header of a received message names this session."""
+    def matches_header(self, message: bytes) -> bool:
+        """Return whether the unauthenticated header of a received message identifies this session."""
         return message.startswith(self._incoming_header)
 
     def seal(self, plaintext: bytes) -> bytes:
@@ -111,11 +111,11 @@ class SessionCache:
         self._sessions.setdefault(session.link_keys, deque(maxlen=SESSIONS_PER_LINK_MAX)).appendleft(session)
 
     def find(self, own_keys: bytes, peer_keys: bytes, message: bytes, now: float) -> LinkSession:
-        """Evict a link's expired sessions, and return the session that a message names. Raises EnvelopeInvalid."""
+        """Evict a link's expired sessions, and return the session in a message's header. Raises EnvelopeInvalid."""
         sessions = self._sessions.get((own_keys, peer_keys), deque())
         while sessions and sessions[-1].is_expired(now):  # they expire in the order of their creation
             sessions.pop()
         for session in sessions:
-            if session.is_named_by(message):
+            if session.matches_header(message):
                 return session
         raise EnvelopeInvalid("the link session is unknown or has expired")

@@ -10,15 +10,15 @@ from msgspec.structs import replace
 from strongroom_cluster.history import CommittedEntry
 
 TIMELINES_MAX: Final = 32
-"""How many timelines a site remembers. Older ones matter only to a site that missed all these promotions."""
+"""How many timelines a site retains. Older ones matter only to a site that missed all these promotions."""
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
     """An entry in the log of the site with the cluster ID `site`.
 
-    Terms alone do not identify an entry: after a quorum recovery, a term may be used a second time. Nor does the empty
-    command of an election or a membership change. `checksum` is therefore that of the last write up to `index`, whose
-    index is `write_index`. Both are 0 if that write is unknown.
+    The index and term do not identify an entry, because a term may be reused after a quorum recovery. The entry's own
+    checksum is not enough either: elections and membership changes have an empty command. So `write_index` is the index
+    of the last write up to `index`, and `checksum` is the CRC-32 of that write. Both are 0 if the write is unknown.
     """
 
     site: str = ""
@@ -49,8 +49,8 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
 class Timeline(msgspec.Struct, frozen=True, array_like=True):
     """A period with one primary, whose writes follow `start` in its own log.
 
-    `fork` is the last entry of the previous primary that survived. With `is_exact`, that primary had been demoted and
-    wrote nothing after it.
+    `fork` is the last entry of the previous primary that this timeline includes. `is_exact` means that no write was
+    lost: the previous primary had been demoted and wrote nothing after `fork`.
     """
 
     number: int

@@ -1,4 +1,4 @@
-"""Intent files: a durable record that a store is about to be replaced, so that the next start can finish the job."""
+"""Intent files: a durable record that a store is about to be replaced, so that startup can complete the swap."""
 
 import json
 from pathlib import Path

@@ -4,6 +4,8 @@
 becomes the latest checkpoint and `live/` the live store. Applying the entry therefore takes a few renames, however
 large the state is. A crash at any step leaves either the old or the new store: the checkpoint is in place before the
 live store is replaced, and an intent file tells the next start to rebuild the live store from it.
+
+Parameters named `stage` hold the ID of a staged state.
 """
 
 import asyncio
@@ -43,7 +45,7 @@ UNPACKED_DRAFT: Final = "built"  # the draft that is unpacked from an archive
 UPLOAD_FILE: Final = "upload"  # the file of an uploaded archive
 
 # Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
-SPARE_BYTES: Final = 1 << 30
+FREE_BYTES_MIN: Final = 1 << 30
 # Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
 _SYNC_INTERVAL_BYTES: Final = 16 << 20
 
@@ -82,10 +84,10 @@ def finish_interrupted_restore(directory: StoreDirectory) -> None:
 def require_space(directory: Path, needed_bytes: int = 0) -> None:
     """Raise StagingRejected unless writing `needed_bytes` would leave enough space for the journal."""
     free = shutil.disk_usage(directory).free
-    if free - needed_bytes < SPARE_BYTES:
+    if free - needed_bytes < FREE_BYTES_MIN:
         raise StagingRejected(
             f"there is not enough space in {directory}: {free >> 20} MiB are free, {needed_bytes >> 20} MiB are needed,"
-            f" and {SPARE_BYTES >> 20} MiB must stay free"
+            f" and {FREE_BYTES_MIN >> 20} MiB must stay free"
         )
 
 

@@ -62,10 +62,10 @@ def stream_snapshot(items: Iterator[tuple[bytes, bytes]], index: int, term: int)
     yield end + digest.digest()
 
 
-def _encode_block(keys_and_records: list[bytes], update: Callable[[bytes], None]) -> bytes:
+def _encode_block(keys_and_records: list[bytes], update_digest: Callable[[bytes], None]) -> bytes:
     packed = _pack(keys_and_records)
     block: bytes = _LENGTH.pack(len(packed)) + packed
-    update(block)
+    update_digest(block)
     return block
 
 

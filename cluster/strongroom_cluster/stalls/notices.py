@@ -1,4 +1,4 @@
-"""The stall notice, and the rule for sending one. Pure.
+"""The stall notice, which tells peers that a node's event loop is blocked, and when to send it. Pure.
 
 A notice says: "my process is running, my event loop is busy, and in this term I am the leader or follow it". It only
 delays timeouts. It confirms no read and acknowledges no entry, so safety never depends on it.
@@ -16,10 +16,10 @@ NOTICE: Final = struct.Struct(">Q")
 STALL_SECONDS_MAX: Final = 5.0
 """The longest stall through which a node keeps its role. Requests wait this long for an active node anyway."""
 
-BEAT_INTERVAL_SECONDS: Final = 0.05
+HEARTBEAT_INTERVAL_SECONDS: Final = 0.05
 """The interval of the event loop's heartbeat to its reporter, and of repeated notices: Raft's heartbeat interval."""
 
-STALL_SECONDS_MIN: Final = 2 * BEAT_INTERVAL_SECONDS
+STALL_SECONDS_MIN: Final = 2 * HEARTBEAT_INTERVAL_SECONDS
 """The age of the last heartbeat at which notices start: a third of the shortest election timeout."""
 
 
@@ -30,4 +30,4 @@ def is_tolerated_stall(silence_seconds: float) -> bool:
 
 def compute_check_delay(silence_seconds: float) -> float:
     """Return how long the reporter may sleep before the next notice can be due."""
-    return STALL_SECONDS_MIN - silence_seconds if silence_seconds < STALL_SECONDS_MIN else BEAT_INTERVAL_SECONDS
+    return STALL_SECONDS_MIN - silence_seconds if silence_seconds < STALL_SECONDS_MIN else HEARTBEAT_INTERVAL_SECONDS

@@ -41,7 +41,7 @@ class Pulse:
         """Return the time since the last heartbeat. All processes of a machine share the monotonic clock."""
         return (time.monotonic_ns() - self._words[_TIME_WORD]) / 1e9
 
-    def beat(self, term: int) -> None:
+    def record_heartbeat(self, term: int) -> None:
         """Record a heartbeat: the event loop is running now."""
         self._words[_TIME_WORD] = time.monotonic_ns()
         self._words[_TERM_WORD] = term

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import structlog
 
 from strongroom_cluster.stalls import reporter
-from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS
+from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS
 from strongroom_cluster.stalls.pulse import Pulse
 from strongroom_cluster.tls.credentials import NodeCredentials
 
@@ -25,7 +25,7 @@ RESTART_DELAY_SECONDS: Final = 5.0
 
 
 class StallParticipant(Protocol):
-    """A node's log, as it takes part in the exchange of stall notices."""
+    """The part of a node's replicated log that sending and receiving stall notices needs."""
 
     @property
     def stall_term(self) -> int:
@@ -52,9 +52,9 @@ class ReporterSupervisor:
         self._credentials = credentials
         self._settings: tuple[NodeCredentials, frozenset[str]] | None = None  # of the running reporter
         self._process: subprocess.Popen[bytes] | None = None
-        self._input: socket.socket | None = None  # the reporter exits when this is closed
+        self._stdin_socket: socket.socket | None = None  # the reporter exits when this is closed
         self._pulse: Pulse | None = None
-        self._beat_handle: asyncio.TimerHandle | None = None
+        self._heartbeat_handle: asyncio.TimerHandle | None = None
         self._check_handle: asyncio.TimerHandle | None = None
 
     @property
@@ -70,10 +70,10 @@ class ReporterSupervisor:
         """Use a new certificate and CAs, from the next check on."""
         self._credentials = credentials
 
-    def beat(self) -> None:
+    def record_heartbeat(self) -> None:
         """Send the reporter a heartbeat. Also call this when the role changes, since a stall may follow."""
         if self._pulse is not None:
-            self._pulse.beat(0 if self.is_silent else self._participant.stall_term)
+            self._pulse.record_heartbeat(0 if self.is_silent else self._participant.stall_term)
 
     def close(self) -> None:
         """Stop the reporter. Idempotent."""
@@ -108,7 +108,7 @@ class ReporterSupervisor:
             stat_descriptor = os.open("/proc/self/stat", os.O_RDONLY)
             stack.callback(os.close, stat_descriptor)
             # Not a pipe, which other processes of this user could open through /proc while the reporter starts.
-            self._input, child_socket = socket.socketpair()
+            self._stdin_socket, child_socket = socket.socketpair()
             stack.enter_context(child_socket)
             inherited = (self._pulse.descriptor, stat_descriptor)
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
@@ -116,20 +116,22 @@ class ReporterSupervisor:
                 stdin=child_socket.fileno(),
                 pass_fds=inherited,
             )
-        self._input.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
-        self._beat_periodically()
+        self._stdin_socket.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
+        self._record_heartbeats_periodically()
 
-    def _beat_periodically(self) -> None:
-        self.beat()
-        self._beat_handle = asyncio.get_running_loop().call_later(BEAT_INTERVAL_SECONDS, self._beat_periodically)
+    def _record_heartbeats_periodically(self) -> None:
+        self.record_heartbeat()
+        self._heartbeat_handle = asyncio.get_running_loop().call_later(
+            HEARTBEAT_INTERVAL_SECONDS, self._record_heartbeats_periodically
+        )
 
     def _stop_reporter(self) -> None:
-        if self._beat_handle is not None:
-            self._beat_handle.cancel()
+        if self._heartbeat_handle is not None:
+            self._heartbeat_handle.cancel()
         if self._process is not None:
             self._process.kill()
             self._process.wait()
-        for resource in (self._input, self._pulse):
+        for resource in (self._stdin_socket, self._pulse):
             if resource is not None:
                 resource.close()
-        self._settings = self._process = self._input = self._pulse = None
+        self._settings = self._process = self._stdin_socket = self._pulse = None

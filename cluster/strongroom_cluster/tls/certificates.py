@@ -107,7 +107,7 @@ def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
 
 
 def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
-    """Return the node ID in the peer's certificate and the format negotiated in the handshake.
+    """Return the node ID in the peer's certificate and the format version negotiated through ALPN.
 
     Raises CertificateInvalid unless the certificate names exactly one node and one of `protocols` was negotiated.
     """

@@ -17,7 +17,7 @@ from strongroom_client.common.files import sync_directory
 
 DIRECTORY_MODE: Final = 0o755
 _NAME_BYTES_MAX: Final = 200
-"""The most bytes of a file's name that its temporary file's name repeats. The rest of the 255 are for the suffix."""
+"""A file name is truncated to this length in its temporary file's name, so that the suffix fits in 255 bytes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +54,7 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
     if options.create_directories:
         path.parent.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
     mode = options.mode or (options.new_file_mode if existing is None else _get_permissions(existing))
-    with _stage_file(path, contents, mode, existing if options.preserve_owner else None, (uid, gid)):
+    with _write_atomically(path, contents, mode, existing if options.preserve_owner else None, (uid, gid)):
         if options.backup and existing is not None and not path.is_symlink():  # a link's target stays as it is
             _back_up(path)
     return True
@@ -107,7 +107,7 @@ def _is_id(text: str) -> bool:
 
 
 @contextmanager
-def _stage_file(
+def _write_atomically(
     path: Path, contents: bytes, mode: int, previous_status: os.stat_result | None, owner: tuple[int, int]
 ) -> Iterator[None]:
     """Write a temporary file, and rename it to `path` if the block succeeds."""
@@ -171,7 +171,7 @@ def _set_owner(descriptor: int, existing: os.stat_result | None, uid: int, gid: 
 
 def _back_up(path: Path) -> None:
     contents, status = read_regular_file(path)
-    with _stage_file(_get_backup_path(path), contents, _get_permissions(status), status, (-1, -1)):
+    with _write_atomically(_get_backup_path(path), contents, _get_permissions(status), status, (-1, -1)):
         _stat_regular_file(_get_backup_path(path))
 
 

@@ -25,7 +25,7 @@ _log: Final = structlog.get_logger("agent.auth")
 
 
 class AutoAuth:
-    """The agent's token. `renewer` is the token source for sessions."""
+    """Obtains and renews the agent's token. `renewer` is the token source for sessions."""
 
     def __init__(self, runtime: Runtime, config: AutoAuthConfig, session: Session) -> None:
         """Create the token renewer, which logs in and renews through `session`. Raises SettingsInvalid."""
@@ -42,7 +42,7 @@ class AutoAuth:
             on_error=self._handle_error,
         )
         self.resume: Callable[[Session], Awaitable[ResponseEnvelope | None]] | None = None
-        """Returns a login of an earlier process that is still valid, to use instead of the first login."""
+        """Returns the login response that an earlier process persisted, if still valid. It replaces the first login."""
         self._next_login = asyncio.Event()
         self._login_failed = asyncio.Event()
         self.has_logged_in = asyncio.Event()

@@ -1,4 +1,4 @@
-"""A file next to a destination that maps each of its `pkiCert` certificates to the request that issued it.
+"""The certificate record: a file beside a template's destination that maps `pkiCert` certificates to their requests.
 
 A certificate does not show the role or the arguments of its request, and a file may hold several certificates or only
 parts of one. The record holds everything except the private keys, which stay only where the template puts them.

@@ -29,7 +29,7 @@ class CommandRunner:
         self.idle.set()
 
     def submit(self, command: CommandConfig, destination: str) -> None:
-        """Queue a command because `destination` changed. One that is already running will run again."""
+        """Queue a command because `destination` changed. A command that is already running will run again."""
         self._queue.setdefault(command, destination)
         self.idle.clear()
         self._has_work.set()

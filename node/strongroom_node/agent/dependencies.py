@@ -64,15 +64,15 @@ class DependencyStore:
         self._entries: dict[Dependency, _Entry] = {}
         self._has_new_entries = asyncio.Event()
         self._on_change: Callable[[Dependency], None] = lambda _: None
-        self._on_status: Callable[[], None] = lambda: None
+        self._on_failure_change: Callable[[], None] = lambda: None
         auth.renewer.subscribe(self._handle_login)
 
-    def subscribe(self, on_change: Callable[[Dependency], None], on_status: Callable[[], None]) -> None:
+    def subscribe(self, on_change: Callable[[Dependency], None], on_failure_change: Callable[[], None]) -> None:
         """Set the callbacks for a new value, and for a dependency that starts or stops failing."""
-        self._on_change, self._on_status = on_change, on_status
+        self._on_change, self._on_failure_change = on_change, on_failure_change
 
     def retain(self, dependencies: set[Dependency]) -> None:
-        """Keep exactly these dependencies fresh. The lease of one that is dropped expires on its own."""
+        """Keep exactly these dependencies fresh. A dropped dependency's lease is left to expire."""
         for dependency in self._entries.keys() - dependencies:
             self.values.pop(dependency, None)
             if (task := self._entries.pop(dependency).task) is not None:
@@ -151,7 +151,7 @@ class DependencyStore:
         if entry.failures:
             _log.info("secret fetch recovered", secret=str(entry.dependency))
             entry.failures, entry.error = 0, ""
-            self._on_status()
+            self._on_failure_change()
         if previous is None or not fetch_result.has_same_value(previous):
             _log.debug("secret changed", secret=str(entry.dependency))
             self.values[entry.dependency] = fetch_result.value
@@ -200,7 +200,7 @@ class DependencyStore:
             expired_at = datetime.fromtimestamp(self._clock.time() - overdue_seconds, UTC).isoformat(timespec="seconds")
             _log.error("the rendered secret has expired", secret=str(dependency), expired_at=expired_at)
             entry.expires_at = math.inf
-        self._on_status()
+        self._on_failure_change()
         retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
         return max(REQUEST_BACKOFF.compute_delay(entry.failures, self._clock.random()), retry_after or 0)
 

@@ -154,7 +154,7 @@ class Fetcher:
         if not bundle.certificate and not bundle.ca:
             raise ResponseInvalid("the response contains no certificate in PEM format")
         clock = self._runtime.clock
-        if bundle.not_after <= clock.time():  # only a CA, or this host's clock is wrong: do not issue in a loop
+        if bundle.not_after <= clock.time():  # no leaf certificate, or a wrong clock: do not issue in a loop
             return FetchResult(bundle, self._plan_poll())
         # Count from now: `not_before` is backdated, and would make a short-lived certificate due for renewal at once.
         renew_at = compute_certificate_renewal(clock.time(), bundle.not_after, clock.random())

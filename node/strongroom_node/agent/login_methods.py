@@ -33,7 +33,7 @@ def _build_aws(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
 
 
 def _build_azure(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
-    if config["authenticate_from_environment"]:  # as in Vault, the variables then select the identity
+    if config["authenticate_from_environment"]:  # as in Vault, environment variables then select the identity
         return auth.azure(config["role"], config["resource"], mount=mount, from_environment=True, scope=config["scope"])
     selectors = {name: config[name] for name in ("client_id", "object_id")}
     return auth.azure(config["role"], config["resource"], mount=mount, **selectors)

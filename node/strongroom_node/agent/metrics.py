@@ -1,4 +1,4 @@
-"""The metrics of the agent and the proxy. `auth*`, `proxy.*` and `cache.*` are Vault's; the others are not."""
+"""The metrics of the agent and the proxy. Vault also has `auth*`, `proxy.*` and `cache.*`, but not the others."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.settings import Settings, settings_from_environment
 from strongroom_node.agent.config.schema import AgentConfig, Program
 
@@ -27,7 +27,7 @@ class AgentOptions:
 
 def apply_overrides(config: AgentConfig, options: AgentOptions) -> AgentConfig:
     """Apply the flags and `VAULT_MAX_RETRIES`, which take precedence over the files."""
-    retries = variable(options.environ, "MAX_RETRIES")
+    retries = get_variable(options.environ, "MAX_RETRIES")
     vault = replace(config.vault, retries_max=int(retries)) if retries.isdecimal() else config.vault
     return replace(config, vault=vault, **options.overrides)
 
@@ -35,7 +35,7 @@ def apply_overrides(config: AgentConfig, options: AgentOptions) -> AgentConfig:
 def _build_environment(config: AgentConfig, environ: Mapping[str, str]) -> dict[str, str]:
     """Return the environment with the `vault` block as the default of each connection variable."""
     vault = config.vault
-    has_ca = any(variable(environ, name) for name in ("CACERT", "CACERT_BYTES", "CAPATH"))
+    has_ca = any(get_variable(environ, name) for name in ("CACERT", "CACERT_BYTES", "CAPATH"))
     defaults = {
         "ADDR": vault.address,
         "NAMESPACE": vault.namespace or (config.auto_auth.method.namespace if config.auto_auth else ""),
@@ -46,7 +46,7 @@ def _build_environment(config: AgentConfig, environ: Mapping[str, str]) -> dict[
         "TLS_SERVER_NAME": vault.tls_server_name,
         "SKIP_VERIFY": "true" if vault.tls_skip_verify else "",
     }
-    added = {f"VAULT_{name}": value for name, value in defaults.items() if value and not variable(environ, name)}
+    added = {f"VAULT_{name}": value for name, value in defaults.items() if value and not get_variable(environ, name)}
     return {**environ, **added}
 
 

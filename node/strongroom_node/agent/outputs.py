@@ -16,15 +16,15 @@ from strongroom_node.agent.template import FileWrite, Result
 _log: Final = structlog.get_logger("agent.template")
 
 
-def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_repeat: bool) -> bool:
+def write_outputs(config: TemplateConfig, result: Result, *, is_first_write: bool, is_rewrite: bool) -> bool:
     """Write a complete result, and return whether any file changed. This blocks. Raises OSError.
 
     The destination comes last, so that a program that watches it finds the other files in place.
-    `is_first` means that this process has not written the template yet, so leftover temporary files are removed.
-    `is_repeat` means that this result has been written before, and is written again only to restore modified files.
+    `is_first_write` means that this process has not written the template yet, so stale temporary files are removed.
+    `is_rewrite` means that this result was written before, and is written again only to restore modified files.
     """
     files = [
-        _prepare_write(write, is_repeat=is_repeat)
+        _prepare_write(write, is_rewrite=is_rewrite)
         for write in merge_writes(result.writes)
         if not _would_erase_private_key(write)
     ]
@@ -39,20 +39,22 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first: bool, is_
         )
         files.append((Path(config.destination), result.output, options))
         if result.certificates:
-            _write_certificate_record(config, result, is_first=is_first, is_repeat=is_repeat)
+            _write_certificate_record(config, result, is_first_write=is_first_write, is_rewrite=is_rewrite)
     is_changed = False
     for path, contents, options in files:
-        if is_first:
+        if is_first_write:
             remove_temporary_files(path)
         is_changed |= replace_file(path, contents, options)
     return is_changed
 
 
-def _write_certificate_record(config: TemplateConfig, result: Result, *, is_first: bool, is_repeat: bool) -> None:
+def _write_certificate_record(
+    config: TemplateConfig, result: Result, *, is_first_write: bool, is_rewrite: bool
+) -> None:
     from strongroom_node.agent import certificate_record  # noqa: PLC0415  -- loads cryptography
 
     path = certificate_record.build_record_path(config.destination)
-    if is_first:
+    if is_first_write:
         remove_temporary_files(path)
     options = FileOptions(mode=0o600, user=str(os.geteuid()), create_directories=config.create_dest_dirs)
     try:
@@ -61,7 +63,7 @@ def _write_certificate_record(config: TemplateConfig, result: Result, *, is_firs
         else:
             path.unlink(missing_ok=True)
     except OSError as error:  # not fatal: the certificate must still be written
-        if not is_repeat:
+        if not is_rewrite:
             _log.warning(
                 "cannot record a certificate, so a restart issues a new one",
                 template=config.name,
@@ -91,11 +93,11 @@ def _would_erase_private_key(write: FileWrite) -> bool:
         return True
 
 
-def _prepare_write(write: FileWrite, *, is_repeat: bool) -> tuple[Path, bytes, FileOptions]:
+def _prepare_write(write: FileWrite, *, is_rewrite: bool) -> tuple[Path, bytes, FileOptions]:
     path, contents = Path(write.path), write.contents
     if write.append and path.is_file():
         existing, _ = read_regular_file(path)
-        # Neither a retry nor a repeat may append again. Before a repeat, others may have appended their own text.
-        is_already_appended = contents in existing if is_repeat else existing.endswith(contents)
+        # Never append the same text twice. Since an earlier successful write, other programs may have appended more.
+        is_already_appended = contents in existing if is_rewrite else existing.endswith(contents)
         contents = existing if is_already_appended else existing + contents
     return path, contents, FileOptions(mode=write.mode, new_file_mode=write.mode, user=write.user, group=write.group)

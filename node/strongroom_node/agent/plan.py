@@ -47,7 +47,7 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         errors.append(f'unknown log level "{config.log_level}"; use trace, debug, info, warn or error')
     if (config.log_format.lower() or "standard") not in FORMATS:
         errors.append(f'unknown log format "{config.log_format}"; use standard or json')
-    # A file with an error contributes no blocks, so their absence means nothing.
+    # A file with an error contributes no blocks, so auto_auth may only appear to be missing.
     if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded_config.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:

@@ -20,13 +20,13 @@ from strongroom_node.agent.template import Dependency, Inputs, PluginOutput, Res
 from strongroom_node.agent.template_source import LoadedTemplate, describe_template_error
 
 DISCOVERY_ROUNDS_MAX: Final = 16
-"""Consecutive evaluations that may discover new dependencies. A path that contains the time would never converge."""
+"""The limit on consecutive evaluations that find new dependencies, as a path with a timestamp would do forever."""
 
 _log = structlog.get_logger("agent.template")
 
 
 @dataclass(slots=True, eq=False)
-class _Job:
+class _TemplateJob:
     """The state of one template."""
 
     loaded_template: LoadedTemplate
@@ -39,7 +39,7 @@ class _Job:
     burst: Burst | None = None
     """Set while the write of `result` is debounced."""
     write_at: float = 0.0
-    """When to write `result` without a change: to retry a failed write, or to restore a file that was modified."""
+    """When to rewrite an unchanged `result`: to retry a failed write, or to restore a file that was modified."""
     write_failures: int = 0
     error: str = ""
 
@@ -65,7 +65,7 @@ class Renderer:
         self._commands = commands
         self._environ = environ
         self._on_variables = on_variables
-        self._jobs: list[_Job] = []
+        self._jobs: list[_TemplateJob] = []
         self._wake = asyncio.Event()
         self.complete = asyncio.Event()
         """Set once every template has been delivered."""
@@ -76,7 +76,7 @@ class Renderer:
         previous = {job.name: job for job in self._jobs}
         self._jobs = []
         for loaded_template in templates:
-            job = previous.pop(loaded_template.config.name, None) or _Job(loaded_template)
+            job = previous.pop(loaded_template.config.name, None) or _TemplateJob(loaded_template)
             job.needs_evaluation |= job.loaded_template != loaded_template
             job.loaded_template, job.write_at, job.discovery_rounds = loaded_template, 0.0, 0
             self._jobs.append(job)
@@ -104,12 +104,12 @@ class Renderer:
                 continue
             job.needs_evaluation = True
             if job.result is not None and not isinstance(dependency, PluginOutput):
-                for plugin in job.dependencies:
-                    if isinstance(plugin, PluginOutput):
-                        self._store.refresh(plugin)
+                for other_dependency in job.dependencies:
+                    if isinstance(other_dependency, PluginOutput):
+                        self._store.refresh(other_dependency)
         self._wake.set()
 
-    def _evaluate(self, job: _Job) -> None:
+    def _evaluate(self, job: _TemplateJob) -> None:
         job.needs_evaluation, job.result = False, None
         inputs = Inputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
         try:
@@ -122,7 +122,7 @@ class Renderer:
             job.discovery_rounds = 0
             self._record_failure(job, describe_template_error(job.loaded_template.config, error))
             return
-        for request in result.lost_keys:
+        for request in result.certificates_with_lost_key:
             _log.info(
                 "issuing a new certificate",
                 secret=str(request),
@@ -145,8 +145,8 @@ class Renderer:
         job.result = result
         job.burst = extend_burst(job.burst, self._runtime.clock.monotonic())
 
-    def _list_deadlines(self) -> list[tuple[_Job, float]]:
-        """Return when to deliver each complete result.
+    def _list_deadlines(self) -> list[tuple[_TemplateJob, float]]:
+        """Return when to deliver each complete result: to write its files, or pass its variable to the child process.
 
         Templates without `wait` share one debounce period, so that a certificate and its key are written together and
         their command runs once.
@@ -169,7 +169,7 @@ class Renderer:
                 deadlines.append((job, job.burst.compute_deadline(wait)))
         return deadlines
 
-    async def _deliver(self, jobs: list[_Job]) -> None:
+    async def _deliver(self, jobs: list[_TemplateJob]) -> None:
         changed_jobs = [job for job in jobs if await self._write(job)]
         for job in changed_jobs:
             self._runtime.metrics.increment("template.rendered")
@@ -180,10 +180,10 @@ class Renderer:
         if jobs and self._on_variables is not None and len(outputs) == len(self._jobs):
             self._on_variables({name: os.fsdecode(output) for name, output in outputs.items()})
 
-    def _warn_about_output(self, job: _Job, result: Result) -> None:
-        for reason in result.missing_values:
+    def _warn_about_output(self, job: _TemplateJob, result: Result) -> None:
+        for reason in result.no_value_warnings:
             _log.warning("the output contains <no value>", template=job.name, reason=reason)
-        for request in result.unpaired_keys:
+        for request in result.key_only_certificates:
             if not any(request in other.dependencies for other in self._jobs if other is not job):
                 _log.warning(
                     "the private key from pkiCert matches no certificate of another template; "
@@ -191,7 +191,7 @@ class Renderer:
                     template=job.name,
                 )
 
-    async def _write(self, job: _Job) -> bool:
+    async def _write(self, job: _TemplateJob) -> bool:
         """Write a job's files, and return whether its output changed."""
         result, previous, config, runtime = job.result, job.delivered, job.loaded_template.config, self._runtime
         if result is None:
@@ -200,7 +200,7 @@ class Renderer:
         try:
             # Write in a thread, because a slow disk must not delay the renewal of the token and the leases.
             is_changed = await asyncio.to_thread(
-                write_outputs, config, result, is_first=previous is None, is_repeat=previous is result
+                write_outputs, config, result, is_first_write=previous is None, is_rewrite=previous is result
             )
         except OSError as error:
             job.write_failures += 1
@@ -218,7 +218,7 @@ class Renderer:
         job.write_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
 
-    def _record_failure(self, job: _Job, reason: str, *, is_final: bool = True) -> None:
+    def _record_failure(self, job: _TemplateJob, reason: str, *, is_final: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")
         if (
             is_final

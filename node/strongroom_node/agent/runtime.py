@@ -22,7 +22,7 @@ class Runtime:
         timeout_seconds = math.inf if deadline is None else deadline - self.clock.monotonic()
         return await wait_for_event(self.clock, event, timeout_seconds)
 
-    async def sleep_splay(self, seconds: float) -> None:
-        """Sleep for a random time of up to `seconds`, so that a fleet does not act at the same moment."""
-        if seconds > 0:
-            await self.clock.sleep(seconds * self.clock.random())
+    async def sleep_splay(self, splay_seconds: float) -> None:
+        """Sleep for a random time of up to `splay_seconds`, so that many agents do not act at the same moment."""
+        if splay_seconds > 0:
+            await self.clock.sleep(splay_seconds * self.clock.random())

@@ -63,8 +63,8 @@ def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time
 def _find_lifetime(data: Mapping[str, Any]) -> float:
     """Return the TTL of a credential that has no lease, or 0."""
     ttls = (
-        _get_seconds(data, ttl)
-        for ttl, required_fields in _LIFETIME_FIELDS.items()
+        _get_seconds(data, ttl_field)
+        for ttl_field, required_fields in _LIFETIME_FIELDS.items()
         if all(name in data for name in required_fields)
     )
     return next(filter(None, ttls), 0.0)
@@ -80,9 +80,9 @@ def compute_certificate_renewal(valid_from: float, not_after: float, jitter: flo
     return valid_from + _compute_jittered_delay(not_after - valid_from, CERTIFICATE_THRESHOLD, jitter)
 
 
-def _compute_jittered_delay(seconds: float, threshold: float, jitter: float) -> float:
+def _compute_jittered_delay(lifetime_seconds: float, threshold: float, jitter: float) -> float:
     fraction = min(threshold + _JITTER_FRACTION * (2 * jitter - 1), _FRACTION_MAX)
-    return max(seconds * fraction, DELAY_SECONDS_MIN)
+    return max(lifetime_seconds * fraction, DELAY_SECONDS_MIN)
 
 
 def _is_number(value: object) -> bool:

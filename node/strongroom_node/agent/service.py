@@ -103,7 +103,7 @@ class Agent:
             self._components.append(self._proxy.run)
 
     def _open_session(self, settings: Settings, subsystem: str, connections_max: int = 0) -> Session:
-        """Create a session without retries of its own: each component backs off by its own rules."""
+        """Create a session with retries disabled, because each component has its own retry policy."""
         config = self.runtime.config
         session = Session(
             settings._replace(retries_max=0), clock=self.runtime.clock, connections_max=connections_max or sys.maxsize

@@ -31,7 +31,7 @@ class Sink:
     """Writes each new token to one file. A failure leaves the old file and is retried."""
 
     def __init__(self, runtime: Runtime, config: SinkConfig, auth: AutoAuth) -> None:
-        """Raise AgentFailed if the directory is missing, before a login consumes a single-use credential."""
+        """Set up the sink. Raises AgentFailed for a missing directory, before a login uses a single-use credential."""
         self._runtime = runtime
         self._config = config
         self._auth = auth

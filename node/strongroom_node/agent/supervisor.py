@@ -44,11 +44,11 @@ class Supervisor:
             self._burst = extend_burst(self._burst, self._runtime.clock.monotonic())
             self._wake.set()
 
-    def forward_signal(self, number: int) -> None:
+    def forward_signal(self, signal_number: int) -> None:
         """Send a signal to the current child, if there is one. For a shell, signal its whole process group."""
         if self._child is not None and self._child.returncode is None:
             with suppress(ProcessLookupError):
-                (os.killpg if self._runs_in_shell else os.kill)(self._child.pid, number)
+                (os.killpg if self._runs_in_shell else os.kill)(self._child.pid, signal_number)
 
     async def run(self) -> int:
         """Run the child until it exits, and return its exit code. Cancellation stops the child. Raises AgentFailed."""

@@ -41,7 +41,7 @@ def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]
 def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
     """Give the templates that print only `.Key` and those that print only `.Cert` the same certificates.
 
-    A template that prints both keeps its own, so that two identities never share a private key.
+    A template that prints both gets its own certificate, so that two identities never share a private key.
     """
     fields = {
         loaded_template.config.destination: loaded_template.template.list_certificate_fields()

@@ -1,5 +1,6 @@
-"""Anchors: links of each audit hash chain, kept in replicated storage. The latest link of each day is retained.
+"""Anchors: checkpoints of each audit hash chain in replicated storage. The latest anchor of each day is retained.
 
+An anchor stores one link of a chain: the sequence number and hash of a record.
 Every few seconds, each node sends the latest links of its chains to the active node. An attacker with write access to a
 node's disk or a device's log therefore cannot alter older records undetected.
 """

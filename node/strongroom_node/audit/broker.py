@@ -38,10 +38,9 @@ class AuditFailed(Internal):
     """The request failed because its request or response entry could not be stored."""
 
 
-class _Trace(msgspec.Struct):
+class _RequestAuditState(msgspec.Struct):
     """The audit state of one request, from its request entry to its response entry, held in `Request.audited`.
 
-    Despite its name, it is unrelated to `strongroom_cluster.traces`.
     It must not refer back to the request: only the garbage collector could free such a reference cycle.
     """
 
@@ -51,13 +50,14 @@ class _Trace(msgspec.Struct):
     response_entry: tuple[str, str, Response | None] | None = None
     """The timestamp, error text and response for the response entry."""
     shared: dict[str, SharedPart] = {}
+    """For each device, the fields that the request entry and the response entry have in common."""
     future: WriteFuture | None = None
     is_lost: bool = False
     """Whether building an entry failed, so that the request must fail too."""
 
     def __repr__(self) -> str:
         """Omit the response, which may contain secrets."""
-        return f"<_Trace of {self.time}>"
+        return f"<_RequestAuditState of {self.time}>"
 
 
 class AuditBroker:
@@ -72,15 +72,15 @@ class AuditBroker:
     ) -> None:
         """Set up the broker. `headers` returns the audited request headers by lowercase name, with their HMAC flag."""
         self.writer = writer
-        self.requests_lost = self.responses_lost = 0
+        self.request_failures = self.response_failures = 0
         """Numbers of requests and responses that failed because their record could not be stored."""
         self._table = table
         self._get_audited_headers = headers
         self._now = now
         self._devices: Mapping[str, AuditDevice] = {}
         self._builders: dict[str, EntryBuilder] = {}
-        self._epoch: int | None = None  # the epoch at which the devices were last validated
-        self._queued: list[tuple[_Trace, Request]] = []
+        self._epoch: int | None = None  # the store's epoch (its change counter) at the last check of the devices
+        self._queued: list[tuple[_RequestAuditState, Request]] = []
         self._batch_future: WriteFuture | None = None
         self._batch_time = ""  # timestamp of the first queued entry
 
@@ -102,13 +102,13 @@ class AuditBroker:
 
         Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
-        audit_state = request.audited = _Trace(self._builders, self._get_timestamp())
+        audit_state = request.audited = _RequestAuditState(self._builders, self._get_timestamp())
         future = audit_state.future = self._queue_entries(audit_state, request)
         if has_side_effects:
             try:
                 await _wait_until_durable(audit_state, future)
             except RecordLost as lost_error:
-                self.requests_lost += 1
+                self.request_failures += 1
                 raise AuditFailed(REQUEST_NOT_AUDITED) from lost_error
 
     async def audit_response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
@@ -116,7 +116,7 @@ class AuditBroker:
 
         Raises AuditFailed if this entry or the request entry cannot be stored.
         """
-        audit_state: _Trace | None = request.audited
+        audit_state: _RequestAuditState | None = request.audited
         if error is not None and (
             isinstance(error, AuditFailed) or (audit_state is None and _is_exempt_from_audit(error))
         ):
@@ -124,13 +124,13 @@ class AuditBroker:
         now = self._get_timestamp()
         error_text = "" if error is None else _format_error(error)
         if audit_state is None:  # the request was rejected before it was audited
-            audit_state = _Trace(self._load_builders(), now, error_text)
+            audit_state = _RequestAuditState(self._load_builders(), now, error_text)
         audit_state.response_entry = now, error_text, response
         future = self._queue_entries(audit_state, request)
         try:
             await _wait_until_durable(audit_state, future)
         except RecordLost as lost_error:
-            self.responses_lost += 1
+            self.response_failures += 1
             raise AuditFailed(RESPONSE_WITHHELD) from lost_error
 
     # --- batching: building the entries of one event loop iteration together halves their cost
@@ -141,7 +141,7 @@ class AuditBroker:
             self._batch_time = format_micros(micros(self._now()))
         return self._batch_time
 
-    def _queue_entries(self, audit_state: _Trace, request: Request) -> WriteFuture:
+    def _queue_entries(self, audit_state: _RequestAuditState, request: Request) -> WriteFuture:
         """Queue a request's pending entries. The future resolves when they are durable, or fails with RecordLost."""
         if self._batch_future is not None and audit_state.future is self._batch_future:
             return self._batch_future  # the request is still queued, so both entries are written together
@@ -172,7 +172,7 @@ class AuditBroker:
         write = self.writer.record(records)
         write.add_done_callback(lambda: future.resolve(0) if write.error is None else future.fail(write.error))
 
-    def _add_entries(self, records: list[tuple[str, bytes]], audit_state: _Trace, request: Request) -> None:
+    def _add_entries(self, records: list[tuple[str, bytes]], audit_state: _RequestAuditState, request: Request) -> None:
         """Build the pending entries for all devices. A device that this request enabled receives both entries."""
         response_entry = audit_state.response_entry
         if response_entry is not None and _is_device_request(request):
@@ -225,7 +225,7 @@ def _is_device_request(request: Request) -> bool:
     )
 
 
-async def _wait_until_durable(audit_state: _Trace, future: WriteFuture) -> None:
+async def _wait_until_durable(audit_state: _RequestAuditState, future: WriteFuture) -> None:
     """Wait until the request entry and the entries of `future` are durable. Raises RecordLost."""
     if audit_state.future is not None and audit_state.future is not future:
         await audit_state.future

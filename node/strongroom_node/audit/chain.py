@@ -35,7 +35,7 @@ class ChainLink(NamedTuple):
 
 
 class ChainedRecord(NamedTuple):
-    """The chain ID, link and previous hash that a line claims."""
+    """The chain ID, link and previous hash as parsed from a line, not verified."""
 
     chain: str
     link: ChainLink

@@ -1,7 +1,8 @@
 """Audit devices that `audit` stanzas declare.
 
-They are stored in the same table as the others, so that every node audits with the same salt: also a worker, an older
-node, and a node whose configuration lacks the stanza. Only an operator's action removes one, never a failover.
+They are stored in the same table as the devices enabled through the API, so that every node audits with the same salt.
+That includes worker processes, nodes of an older version, and nodes whose configuration lacks the stanza. A declared
+device is removed only by an operator, never by a failover.
 """
 
 import asyncio
@@ -14,7 +15,7 @@ from msgspec.structs import replace
 
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_entry_format
-from strongroom_node.audit.table import AuditDevice, DeviceTable, create_device, require_free_path
+from strongroom_node.audit.table import AuditDevice, DeviceTable, create_device, require_unused_path
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")
@@ -35,7 +36,7 @@ class DeviceDeclaration:
     sink_options: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The options, with `file_path` resolved on this node."""
     directories: AllowedDirectories = field(default_factory=AllowedDirectories, compare=False)
-    """The directory that the stanza's file is below. Only this device may use it."""
+    """The allowed directory for the stanza's `file_path`. It applies to this device only."""
     location: str = field(default="", compare=False)
     """The stanza's file, line and column."""
 
@@ -95,7 +96,7 @@ class DeclaredDevices:
                     self._reloaded.set()  # the supervisor restarts this loop, which must then retry
                     raise
         except asyncio.CancelledError:
-            self._removed_paths.clear()  # a later election must not remove what another node has enabled since
+            self._removed_paths.clear()  # if re-elected, do not remove devices that another node enabled meanwhile
             raise
         finally:
             self._is_following_reloads = False
@@ -118,7 +119,7 @@ class DeclaredDevices:
     def _merge(
         self, devices: Mapping[str, AuditDevice], removed_paths: Collection[str], failures: list[str]
     ) -> dict[str, AuditDevice]:
-        """Return the table with the stanzas applied. Append a message to `failures` for each one that cannot be."""
+        """Return the table with the stanzas applied. Append a message to `failures` for each stanza that fails."""
         # Removing a stanza that never took effect must not disable a device that the API enabled at the same path.
         merged = {
             path: device for path, device in devices.items() if not (device.is_declared and path in removed_paths)
@@ -136,7 +137,7 @@ class DeclaredDevices:
         options = dict(declaration.options)
         device = devices.get(declaration.path)
         if device is None:
-            require_free_path(declaration.path, devices)
+            require_unused_path(declaration.path, devices)
             device = create_device(declaration.path, declaration.type, "", options, local=False)
         is_same_format = parse_entry_format(device.options) == parse_entry_format(options)
         if not is_same_format and not self._table.barrier.is_format_readable(_OPTION_CHANGE_FORMAT):

@@ -1,4 +1,4 @@
-"""Delivery of spooled records to one device, in order and with retries until the device accepts them."""
+"""Delivers records from the spool (the durable local queue) to one device, in order, retrying until accepted."""
 
 import asyncio
 import os
@@ -19,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest
 _log = structlog.get_logger("audit")
 
 DELIVERY_DELAY_SECONDS: Final = 0.2
-"""The delay between deliveries under a steady load. Even a small delivery costs more than a request."""
+"""The delay between deliveries under a steady load. Even a small delivery costs more than serving a request."""
 
 BURST_DELIVERIES: Final = 25
 """The burst size after an idle period, so that an operator sees the record of a command right away."""
@@ -33,7 +33,7 @@ LAGGING_SECONDS: Final = 10.0
 _POSITION_FORMAT: Final = struct.Struct(">QQ")
 
 
-class DeliveryRate:
+class DeliveryRateLimiter:
     """A leaky bucket that limits deliveries to one per `DELIVERY_DELAY_SECONDS`, after a burst."""
 
     def __init__(self) -> None:
@@ -72,7 +72,7 @@ class DeviceDelivery:
         self._delivered_event = asyncio.Event()
         self._behind_since: float | None = None
         self._retry_seconds = 0.0
-        self._rate = DeliveryRate()
+        self._rate_limiter = DeliveryRateLimiter()
         self._position_file = os.open(
             spool.directory / f"{device.uuid}.fed", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600
         )
@@ -145,7 +145,7 @@ class DeviceDelivery:
             self._wake_event.set()
         if self.position >= end:
             self._behind_since = None if is_caught_up else started_at
-            await asyncio.sleep(self._rate.record_delivery(monotonic()))
+            await asyncio.sleep(self._rate_limiter.record_delivery(monotonic()))
 
     async def _back_off_after_failure(self, error: Exception) -> None:
         reason = str(error)[:200]

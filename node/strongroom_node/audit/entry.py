@@ -1,8 +1,8 @@
 """Audit entries in Vault's format: one JSON object per request and one per response, with HMACs in place of secrets.
 
-Entries are built for every request and device, so this is a hot path. The part that a request's two entries share is
-encoded once. The part common to all requests from one caller to one mount is cached in encoded form until the token or
-the mount changes.
+Entries are built for every request and device, so this is a hot path. The fields that a request entry and its response
+entry share are encoded once. The fields that depend only on the caller and the mount are cached in encoded form until
+the token or the mount changes.
 """
 
 from typing import Any, Final, NamedTuple
@@ -99,7 +99,8 @@ class EntryBuilder:
         `headers` holds the audited request headers by lowercase name, with their HMAC flag.
         """
         caller, mount = request.auth, request.mount
-        # A token that Vault signed has many encodings, and the cached part holds the hash of the one that was sent.
+        # A token that Vault signed has many valid encodings. The cached fields hold the hash of the encoding that the
+        # client sent, so that hash is the cache key.
         token_id = caller and (self.hasher.hash_text(request.token) if caller.has_signed_form else caller.key)
         key = (token_id, mount.uuid if mount else request.namespace, request.granting_policies)
         common = self._common_parts.get(key)
@@ -173,7 +174,7 @@ class EntryBuilder:
             auth = _format_caller(
                 token, accessor, caller, request.identity_policies, self._format_metadata(caller.meta)
             )
-            if caller.has_signed_form:  # as in Vault, `request.client_token` finds the requests of all its forms
+            if caller.has_signed_form:  # as in Vault, all encodings of a token log the same `request.client_token`
                 token = self._hash_text(extract_stored_token(request.token))
             request_members |= {
                 "client_id": caller.entity_id or derive_client_id(caller.policies, caller.namespace),

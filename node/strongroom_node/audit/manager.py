@@ -26,7 +26,7 @@ from strongroom_node.audit.devices.registry import create_sink
 from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
-from strongroom_node.audit.table import AuditDevice, DeviceTable, require_free_path
+from strongroom_node.audit.table import AuditDevice, DeviceTable, require_unused_path
 from strongroom_node.audit.writer import SpoolWriter
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
@@ -39,7 +39,10 @@ MAINTENANCE_INTERVAL_SECONDS: Final = 1.0
 """Poll interval for devices that were enabled through another node."""
 
 ANCHOR_INTERVAL_SECONDS: Final = 5.0
-"""Interval for sending the latest links to the cluster. Records after those links can be altered undetected."""
+"""Interval for anchoring: storing the latest link (sequence number and hash) of each hash chain in replicated storage.
+
+Records that are not anchored yet can be altered undetected.
+"""
 
 STOP_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for the final delivery at shutdown. Undelivered records stay in the spool."""
@@ -52,7 +55,7 @@ class DeviceRestrictions:
     """The devices that the server configuration declares, and its restrictions on enabling others."""
 
     directories: AllowedDirectories = field(default_factory=AllowedDirectories)
-    allows_devices: bool = True
+    allows_api_creation: bool = True
     allows_prefix: bool = False
     declared: tuple[DeviceDeclaration, ...] = ()
 
@@ -83,7 +86,7 @@ class AuditManager:
     ) -> None:
         """Create the components. `directory` is the storage directory, or None for a temporary spool.
 
-        `send_links` sends the latest links to the active node.
+        `send_links` sends the latest link of each hash chain to the active node.
         """
         self.restrictions = restrictions
         self.table = DeviceTable(barrier)
@@ -99,8 +102,8 @@ class AuditManager:
         self.writer = SpoolWriter(self.spool, self._wake_deliveries)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
-        self._loaded_devices: Mapping[str, AuditDevice] = {}
-        self._latest_devices: Mapping[str, AuditDevice] = {}
+        self._reconciled_devices: Mapping[str, AuditDevice] = {}
+        self._devices_by_id: Mapping[str, AuditDevice] = {}
         """The enabled devices by ID, for delivery, which continues while the barrier is sealed."""
         self._devices_changed = asyncio.Event()
         self._maintenance_task: asyncio.Task[None] | None = None
@@ -121,7 +124,7 @@ class AuditManager:
             self._maintenance_task = asyncio.get_running_loop().create_task(self._run_maintenance(), name="audit")
 
     async def prepare_for_seal(self) -> None:
-        """Send the latest links and drop the cached salts before the barrier is sealed."""
+        """Send the latest hash chain links and drop the cached salts before the barrier is sealed."""
         with suppress(TimeoutError, StorageError, RequestError):
             self._pending_links = self._collect_latest_links()
             async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
@@ -155,7 +158,7 @@ class AuditManager:
         """Test a device on this node, then enable it on every node. Raises BadRequest."""
         restrictions = self.restrictions
         options = device.options
-        if not restrictions.allows_devices:
+        if not restrictions.allows_api_creation:
             raise BadRequest("the configuration does not allow audit devices to be enabled through the API")
         if options.get("prefix") and not restrictions.allows_prefix:
             raise BadRequest("the prefix option requires allow_audit_log_prefixing in the server configuration")
@@ -163,7 +166,7 @@ class AuditManager:
             raise BadRequest("path already in use")
         parse_entry_format(options)
         sink = create_sink(device.type, options, restrictions.directories)
-        require_free_path(device.path, self.table.all())
+        require_unused_path(device.path, self.table.all())
         if not parse_flag(options, "skip_test"):
             await asyncio.to_thread(probe_sink, sink)
         await self.table.add(device)
@@ -189,16 +192,16 @@ class AuditManager:
 
     @property
     def deliveries(self) -> list[DeviceDelivery]:
-        """Return the deliveries, one for each enabled device."""
+        """Return the objects that deliver spooled records, one for each enabled device."""
         return [delivery for delivery, _ in self._deliveries.values()]
 
     # --- background work
 
     def _wake_deliveries(self) -> None:
-        """Wake the deliveries, because new records are durable."""
+        """Wake each device's delivery task, because new records are durable."""
         for delivery, _ in self._deliveries.values():
             delivery.wake()
-        if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
+        if not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices:
             self._devices_changed.set()
 
     async def _run_maintenance(self) -> None:
@@ -230,7 +233,7 @@ class AuditManager:
             delivery.close(is_disabled=True)
             self.spool.drop_chain(uuid)
             _log.info("audit device disabled", device=delivery.path, behind_seconds=round(delivery.lag_seconds))
-        previous_devices, self._latest_devices = self._latest_devices, enabled
+        previous_devices, self._devices_by_id = self._devices_by_id, enabled
         for uuid, device in enabled.items():
             if uuid not in self._deliveries:
                 self._start_device_delivery(device)
@@ -242,7 +245,7 @@ class AuditManager:
                 _log.error("audit delivery task failed", device=device.path, error=str(task.exception())[:200])
                 delivery.close(is_disabled=False)
                 self._start_device_delivery(device)
-        self._loaded_devices = devices
+        self._reconciled_devices = devices
         self._trim_spool()
 
     def _start_device_delivery(self, device: AuditDevice) -> None:
@@ -252,12 +255,12 @@ class AuditManager:
         self._deliveries[device.uuid] = delivery, task
 
     def _create_sink(self, uuid: str) -> Sink:
-        device, directories = self.restrictions.resolve_device(self._latest_devices[uuid])
+        device, directories = self.restrictions.resolve_device(self._devices_by_id[uuid])
         return create_sink(device.type, device.options, directories)
 
     def _trim_spool(self) -> None:
         """Delete the spool segments that every device has received."""
-        if not self._barrier.is_sealed and self.table.all() is not self._loaded_devices:
+        if not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices:
             return  # a newly enabled device may still need them
         position = min((delivery.position for delivery, _ in self._deliveries.values()), default=self.spool.end)
         try:

@@ -22,7 +22,7 @@ def parse_flag(options: Mapping[str, str], name: str, *, default: bool = False) 
     return text in _TRUE_VALUES
 
 
-def parse_seconds(options: Mapping[str, str], name: str, default: float, seconds_max: float) -> float:
+def parse_duration_option(options: Mapping[str, str], name: str, default: float, seconds_max: float) -> float:
     """Parse a positive duration option into seconds. Raises BadRequest."""
     text = options.get(name)
     if text is None:

@@ -32,7 +32,7 @@ NAMESPACE_DEPTH_MAX: Final = 8
 
 
 class SearchQuery(msgspec.Struct, frozen=True):
-    """What one node searches for. A path that ends with `*` is a prefix. Times are Unix seconds, and 0 if unbounded."""
+    """One node's search criteria. A path that ends with `*` is a prefix. Times are Unix seconds, or 0 for no limit."""
 
     device: str
     paths: tuple[str, ...]
@@ -68,7 +68,7 @@ class SearchResult(msgspec.Struct, frozen=True):
     position: tuple[int, int] | None = None
     error: str = ""
     has_namespaces: bool = False
-    """False from an older node, which reports the requests of every namespace as those of the root namespace."""
+    """False if the node runs an older version, which reports every request as being in the root namespace."""
 
 
 class _PolicyResults(msgspec.Struct):

@@ -1,6 +1,8 @@
-"""The spool: files that hold this node's audit records from before a request takes effect until they are delivered.
+"""The spool: this node's durable queue of audit records, which are stored in files until they are delivered.
 
-A segment `%016d.log` starts with a JSON line that holds the latest link of every chain. Each further line is one
+A request takes effect only after its record is in the spool.
+
+A segment `%016d.log` starts with a JSON line that holds the latest link of every hash chain. Each other line is one
 record: the device ID, a space, and the line to deliver. A crash may leave a partial, unacknowledged record at the end,
 which is truncated at the next start, together with the zeros that pad the latest segment (ADR 0066).
 """
@@ -27,7 +29,7 @@ SPOOL_BYTES_MAX: Final = 4 << 30
 """Maximum size of the undelivered backlog: a few million requests."""
 
 FREE_BYTES_MIN: Final = 256 << 20
-"""Disk space that the backlog must leave free, so that the cluster's log can still record a device's removal."""
+"""Disk space that the backlog must leave free, so that the Raft log can still record a device's removal."""
 
 PADDING_BYTES: Final = 64 << 10
 """The zeros that follow a small write at the end of a segment, for later writes to overwrite.
@@ -36,7 +38,8 @@ A write that does not grow the file syncs no metadata, which halves its CPU time
 """
 
 _PADDED_WRITE_BYTES_MAX: Final = PADDING_BYTES // 4
-_BACKLOG_BYTES: Final = 4 * SEGMENT_BYTES  # a larger spool must leave `FREE_BYTES_MIN` free
+_FREE_SPACE_CHECK_THRESHOLD_BYTES: Final = 4 * SEGMENT_BYTES
+"""A spool above this size must leave `FREE_BYTES_MIN` of disk space free."""
 _READ_CHUNK_BYTES: Final = 1 << 20
 _SEGMENT_SUFFIX: Final = ".log"
 _OPEN_FLAGS: Final = os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -150,14 +153,19 @@ class Spool:
     def update_is_full(self) -> None:
         """Update `is_full` from the size of the spool and the free space."""
         size = self.size
-        self.is_full = size > self._bytes_max or (size > _BACKLOG_BYTES and free_bytes(self.directory) < FREE_BYTES_MIN)
+        self.is_full = size > self._bytes_max or (
+            size > _FREE_SPACE_CHECK_THRESHOLD_BYTES and free_bytes(self.directory) < FREE_BYTES_MIN
+        )
 
     def append(self, records: Iterable[tuple[str, bytes]]) -> None:
-        """Chain records (a device ID and a JSON object each) and write them atomically and durably. Raises OSError."""
+        """Hash-chain records (a device ID and a JSON object each) and write them atomically and durably.
+
+        Raises OSError.
+        """
         self.write(self.encode_records(records))
 
     def encode_records(self, records: Iterable[tuple[str, bytes]]) -> EncodedRecords:
-        """Chain and encode records for `write`. Any intervening write invalidates the result."""
+        """Hash-chain and encode records for `write`. Any intervening write invalidates the result."""
         bodies: dict[str, list[bytes]] = {}
         for device, body in records:
             bodies.setdefault(device, []).append(body)

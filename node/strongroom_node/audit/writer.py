@@ -16,7 +16,7 @@ from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
 
-FAILING_SECONDS: Final = 5.0
+FAILURE_WINDOW_SECONDS: Final = 5.0
 """How long the node reports audit as failing after a failed write, unless a later write succeeds."""
 
 
@@ -52,7 +52,7 @@ class SpoolWriter:
     @property
     def is_failing(self) -> bool:
         """Return whether a write failed recently or the spool is full."""
-        return monotonic() - self._failed_at < FAILING_SECONDS or self._spool.is_full
+        return monotonic() - self._failed_at < FAILURE_WINDOW_SECONDS or self._spool.is_full
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """See RecordWriter."""
@@ -120,9 +120,9 @@ class SpoolWriter:
         self._on_written()
 
     def _report_failure(self, reason: str) -> RecordLost:
-        """Record a failure, log it at most once per `FAILING_SECONDS`, and return the error."""
+        """Record a failure, log it at most once per `FAILURE_WINDOW_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
-        if now - self._logged_at >= FAILING_SECONDS:
+        if now - self._logged_at >= FAILURE_WINDOW_SECONDS:
             self._logged_at = now
             _log.error("cannot write to the audit spool; rejecting requests", reason=reason[:200])
         return RecordLost(reason)

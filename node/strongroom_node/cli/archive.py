@@ -28,11 +28,11 @@ class CorruptArchive(Exception):
 
 
 class SnapshotArchive(NamedTuple):
-    """A summary of a complete snapshot. `meta` is its `meta.json`; `has_seal` means it has `SHA256SUMS.sealed`."""
+    """A summary of a complete snapshot: its `meta.json`, its state size, and whether it has `SHA256SUMS.sealed`."""
 
     meta: dict[str, Any]
     state_bytes: int
-    has_seal: bool
+    has_sealed_checksums: bool
 
 
 def read_archive(

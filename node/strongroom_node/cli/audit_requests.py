@@ -37,7 +37,7 @@ class _Request(NamedTuple):
 
 
 def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict[str, Any]], str]:
-    """Return the distinct requests to the client's namespace, and the time of the first. Raises CommandFailed."""
+    """Return the distinct requests to the client's namespace, and the earliest request time. Raises CommandFailed."""
     namespace = context.create_client(has_token=False).settings.namespace.strip("/")
     totals: dict[_Request, tuple[int, datetime]] = {}
     first_time = datetime.max.replace(tzinfo=UTC)

@@ -8,12 +8,12 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.http_flags import HTTP_FLAGS
 
-MANY: Final = -1
+UNLIMITED: Final = -1
 """The `arguments_max` of a command that accepts any number of arguments."""
 
 
 class Command(NamedTuple):
-    """A command. `usage` follows its name in the usage line; `help` is the text below, indented for display."""
+    """A command. `usage` follows its name in the usage line; `help` is the help text that follows that line."""
 
     usage: str
     help: str
@@ -22,14 +22,14 @@ class Command(NamedTuple):
     arguments_min: int = 0
     arguments_max: int = 0
     needs_data: bool = False
-    """Whether data must follow the required arguments. It affects only the expected count in error messages."""
+    """Whether K=V data must follow the required arguments. It affects only the expected count in error messages."""
     has_client: bool = True
     argument_completion: Literal["", "files", "paths"] = ""
-    passes_arguments: bool = False
+    forwards_arguments: bool = False
     """Whether everything after the first argument is passed to another program."""
 
     def list_flags(self) -> tuple[Flag, ...]:
-        """List the client's flags, then the command's own.
+        """List the HTTP client flags, then the command's own flags.
 
         A command without a client accepts the client's flags too, as in Vault, because wrapper scripts pass the same
         connection flags to every command. Its help omits them.
@@ -39,7 +39,7 @@ class Command(NamedTuple):
 
     def describe_argument_count(self) -> str:
         """Return the expected number of arguments, formatted for error messages."""
-        if self.arguments_max == MANY:
+        if self.arguments_max == UNLIMITED:
             return f">{self.arguments_min}" if self.needs_data else str(self.arguments_min)
         if self.arguments_min == self.arguments_max:
             return str(self.arguments_min)

@@ -64,16 +64,16 @@ def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams)
     if not isinstance(match.node, CommandEntry) or current_word.startswith("-"):
         return []
     command = load_command(match.node)
-    settings = {**environment, **COMPLETION_ENVIRONMENT}
+    completion_environment = {**environment, **COMPLETION_ENVIRONMENT}
     try:
-        parsed = parse_flags(command.list_flags(), match.remaining_words, settings)
+        parsed = parse_flags(command.list_flags(), match.remaining_words, completion_environment)
     except UsageFailed:  # the preceding flag still lacks its value
         return []
     if command.argument_completion == "files":
         return complete_file(current_word)
     if command.argument_completion != "paths" or parsed.arguments:
         return []
-    context = Context(PROGRAM, [], parsed.flags, streams, settings, is_completion=True)
+    context = Context(PROGRAM, [], parsed.flags, streams, completion_environment, is_completion=True)
     return complete_path(context, current_word, is_kv_command=match.name.startswith("kv "))
 
 
@@ -151,7 +151,7 @@ def _edit_startup_file(path: Path, line: str, is_removal: bool) -> bool:
     return True
 
 
-def _edit_fish_completion(directory: Path, path: str, program: str, is_removal: bool) -> bool:
+def _edit_fish_completion(directory: Path, executable_path: str, program: str, is_removal: bool) -> bool:
     file = directory / "completions" / f"{program}.fish"
     if is_removal:
         existed = file.exists()
@@ -160,6 +160,6 @@ def _edit_fish_completion(directory: Path, path: str, program: str, is_removal: 
     if not directory.is_dir():
         return False
     file.parent.mkdir(exist_ok=True)
-    completion_command = f"(env COMP_LINE=(commandline -cp) {shlex.quote(path)})"
+    completion_command = f"(env COMP_LINE=(commandline -cp) {shlex.quote(executable_path)})"
     file.write_text(f"complete -c {program} -f -a '{completion_command}' {_HOOK_MARKER}\n", encoding="utf-8")
     return True

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 from typing import Any, Final, NamedTuple
 
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.errors import ClientError, ContentInvalid
 from strongroom_client.request import Query
 from strongroom_client.response import Response
@@ -36,7 +36,7 @@ class Context(NamedTuple):
         return self.flags.get_string("format").lower() if self.flags.is_declared("format") else "table"
 
     @property
-    def operation_token(self) -> str:
+    def dr_operation_token(self) -> str:
         """Return the DR operation token from `-dr-token`, or an empty string if the command has no such flag."""
         return self.flags.get_string("dr-token") if self.flags.takes_string("dr-token") else ""
 
@@ -46,9 +46,9 @@ class Context(NamedTuple):
 
     def resolve_token(self) -> str:
         """Return the token from `-dr-token`, the environment, or else the token helper."""
-        if self.operation_token:
-            return self.operation_token
-        return variable(self.environment, "TOKEN") or self.load_token_helper().get()
+        if self.dr_operation_token:
+            return self.dr_operation_token
+        return get_variable(self.environment, "TOKEN") or self.load_token_helper().get()
 
     def create_client(self, *, has_token: bool = True) -> SyncClient:
         """Create a client with this command's settings. Raises CommandFailed."""

@@ -55,7 +55,7 @@ def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     return f"{reason} K/V engines are at {', '.join(kv_mounts)}." if kv_mounts else reason
 
 
-def find_misplaced_policy_paths(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
+def find_kv_v2_path_warnings(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:
     """Yield a warning for each policy path under a KV version 2 mount that lacks a prefix such as `data/`."""
     from strongroom_node.hcl import HCLError, blocks, parse
 

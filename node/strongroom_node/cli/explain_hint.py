@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 _OPERATIONS: Final = {"LIST": "list", "PATCH": "patch", "DELETE": "delete", "PUT": "write", "POST": "write"}
 _PREFLIGHT_PREFIX: Final = "sys/internal/ui/mounts/"
-"""The prefix of the mount lookup that `kv` commands send first. A 403 for it concerns the path after the prefix."""
+"""The prefix of the mount lookup that `kv` commands send first. On a 403, explain the path after the prefix."""
 _NESTED_DENIAL: Final = re.compile(r'permission denied: (?:the token lacks "(\w+)" on (.+))?')
 """Matches the error when an endpoint such as `sys/move` is allowed, but a path that it accesses is denied."""
 _NAMESPACE_TOKEN: Final = re.compile(r"hv[sb]\.[^.]+\.[A-Za-z0-9]+")
@@ -15,7 +15,7 @@ _NAMESPACE_TOKEN: Final = re.compile(r"hv[sb]\.[^.]+\.[A-Za-z0-9]+")
 
 
 def is_namespace_missing(token: str, cause: BaseException | None) -> bool:
-    """Return whether a denied request had a token of a namespace, but no namespace header."""
+    """Return whether a denied request used a token from a non-root namespace, but no namespace header."""
     return _NAMESPACE_TOKEN.fullmatch(token) is not None and not getattr(cause, "namespace", "").strip("/")
 
 

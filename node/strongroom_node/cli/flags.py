@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
 
 from strongroom_client.common.durations import parse_duration
-from strongroom_client.environment import FALSE_WORDS, TRUE_WORDS, variable
+from strongroom_client.environment import FALSE_WORDS, TRUE_WORDS, get_variable
 from strongroom_node.cli.errors import UsageFailed
 
 Kind = Literal["string", "bool", "*bool", "int", "uint", "duration", "strings", "key=value"]
@@ -16,7 +16,7 @@ COMMAND_OPTIONS: Final = "Command Options"
 class Flag(NamedTuple):
     """A flag. `variable` names the environment variable that provides its default, without the `VAULT_` prefix.
 
-    `placeholder` marks a Vault flag that has no effect here, and `help` explains why. A value for an "ignored" flag
+    `compatibility` marks a Vault flag that has no effect here, and `help` explains why. A value for an "ignored" flag
     causes a warning; a value for an "unsupported" flag aborts the command, because the result would be wrong.
     """
 
@@ -29,7 +29,7 @@ class Flag(NamedTuple):
     choices: tuple[str, ...] = ()
     section: str = COMMAND_OPTIONS
     is_hidden: bool = False
-    placeholder: Literal["", "ignored", "unsupported"] = ""
+    compatibility: Literal["", "ignored", "unsupported"] = ""
 
 
 _OUTPUT_OPTIONS = "Output Options"
@@ -115,12 +115,12 @@ def parse_flags(
     words: Sequence[str],
     environment: Mapping[str, str],
     *,
-    passes_arguments: bool = False,
+    forwards_arguments: bool = False,
 ) -> ParsedArguments:
     """Split words into flags and arguments. Raises UsageFailed with Go's wording.
 
     A known flag is recognized anywhere before `--`. An unknown flag is an error before the first argument. After it, it
-    is an argument, as in Vault, so that data such as `-x=1` is not lost. With `passes_arguments`, every word after the
+    is an argument, as in Vault, so that data such as `-x=1` is not lost. With `forwards_arguments`, each word after the
     first argument is an argument too.
     """
     flags_by_name = {name: flag for flag in declared_flags for name in (flag.name, *flag.aliases)}
@@ -135,7 +135,7 @@ def parse_flags(
         if word == "--":
             arguments.extend(words[position:])
             break
-        if passes_arguments and arguments:
+        if forwards_arguments and arguments:
             arguments.extend(words[position - 1 :])
             break
         if not word.startswith("-") or word == "-":
@@ -168,7 +168,7 @@ def _describe_unknown_flag(word: str, name: str) -> str:
 
 
 def _resolve_default(flag: Flag, environment: Mapping[str, str]) -> Any:
-    text = (variable(environment, flag.variable) if flag.variable else "") or flag.default
+    text = (get_variable(environment, flag.variable) if flag.variable else "") or flag.default
     if flag.kind == "strings":
         return [text] if text else []
     if flag.kind == "key=value":

@@ -7,7 +7,8 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
-_PLACEHOLDER_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}
+# Help prefixes for the flags that exist only for compatibility with Vault, by `Flag.placeholder`.
+_COMPATIBILITY_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}
 
 
 def format_overview(program: str) -> str:
@@ -67,7 +68,7 @@ def _format_value_hint(flag: Flag) -> str:
 
 
 def _format_flag_help(flag: Flag) -> str:
-    text = _PLACEHOLDER_PREFIXES[flag.placeholder] + flag.help
+    text = _COMPATIBILITY_PREFIXES[flag.compatibility] + flag.help
     if flag.aliases:
         text += f" This is aliased as -{', -'.join(flag.aliases)}."
     if flag.default:

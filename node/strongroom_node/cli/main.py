@@ -7,7 +7,7 @@ from itertools import takewhile
 
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
-from strongroom_node.cli.command import MANY, Command, CommandGroup
+from strongroom_node.cli.command import UNLIMITED, Command, CommandGroup
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import parse_flags
@@ -164,7 +164,7 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
         )
     try:
         parsed = parse_flags(
-            flags, match.remaining_words, invocation.environment, passes_arguments=command.passes_arguments
+            flags, match.remaining_words, invocation.environment, forwards_arguments=command.forwards_arguments
         )
         if parsed.unparsed:
             streams.print_stderr(
@@ -242,19 +242,19 @@ def _check_usage(command: Command, context: Context) -> None:
         output_format = context.flags.get_string("format")
         raise UsageFailed(f"Invalid output format: {output_format} (valid formats: {', '.join(flag.choices)})")
     for flag in command.flags:
-        if flag.placeholder == "unsupported" and context.flags.is_set(flag.name):
+        if flag.compatibility == "unsupported" and context.flags.is_set(flag.name):
             raise UsageFailed(f"-{flag.name} is not supported. {flag.help}")
-        if flag.placeholder == "ignored" and context.flags.is_set(flag.name):
+        if flag.compatibility == "ignored" and context.flags.is_set(flag.name):
             context.streams.print_stderr(f"WARNING! -{flag.name} has no effect. {flag.help}")
     count = len(context.arguments)
     if count < command.arguments_min:
         raise UsageFailed(f"Not enough arguments (expected {command.describe_argument_count()}, got {count})")
-    if command.arguments_max != MANY and count > command.arguments_max:
+    if command.arguments_max != UNLIMITED and count > command.arguments_max:
         raise UsageFailed(f"Too many arguments (expected {command.describe_argument_count()}, got {count})")
 
 
-def _print_dry_run(dry_run: DryRun, is_policy: bool, invocation: Invocation) -> int:
-    if is_policy:
+def _print_dry_run(dry_run: DryRun, is_output_policy: bool, invocation: Invocation) -> int:
+    if is_output_policy:
         from strongroom_node.cli.output_policy import build_policy
 
         invocation.streams.print_line(build_policy(dry_run.request))

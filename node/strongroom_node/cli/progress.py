@@ -17,10 +17,10 @@ LOG_INTERVAL_SECONDS: Final = 10.0
 ESTIMATE_AFTER_SECONDS: Final = 1.0
 """How long a phase runs before its rate and remaining time are shown. An earlier rate is mostly noise."""
 
-WAIT_DELAY_SECONDS: Final = 2.0
+LONG_WAIT_THRESHOLD_SECONDS: Final = 2.0
 """How long an ordinary request may take before a terminal shows that the command is waiting."""
 
-_is_showing: Final = ContextVar("is_showing", default=False)
+_is_progress_shown: Final = ContextVar("is_showing", default=False)
 _BYTES_UNIT: Final = "bytes"
 _BAR_WIDTH: Final = 12
 _COLUMNS_DEFAULT: Final = 80
@@ -64,13 +64,13 @@ class ProgressLine:
 
     def __enter__(self) -> Self:
         """Start the thread that redraws the line."""
-        self._is_showing_token = _is_showing.set(True)
+        self._context_var_token = _is_progress_shown.set(True)
         self._refresh_thread.start()
         return self
 
     def __exit__(self, *_error: object) -> None:
         """Stop, and clear the line."""
-        _is_showing.reset(self._is_showing_token)
+        _is_progress_shown.reset(self._context_var_token)
         self._stopped.set()
         self._refresh_thread.join()
         self.clear()
@@ -151,10 +151,10 @@ class ProgressLine:
 @contextlib.contextmanager
 def show_long_wait(stderr: TextIO, phase: str) -> Iterator[None]:
     """Show the elapsed time if the block is slow, unless the command already shows its progress."""
-    if _is_showing.get():
+    if _is_progress_shown.get():
         yield
         return
-    with ProgressLine(stderr, delay_seconds=WAIT_DELAY_SECONDS) as progress:
+    with ProgressLine(stderr, delay_seconds=LONG_WAIT_THRESHOLD_SECONDS) as progress:
         progress.show_wait(phase)
         yield
 

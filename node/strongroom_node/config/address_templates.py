@@ -9,7 +9,7 @@ from typing import Final
 
 from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, Function, FunctionError, MissingKey, Syntax, parse
 
-Interfaces = Callable[[], Mapping[str, str]]
+InterfaceLister = Callable[[], Mapping[str, str]]
 """A function that returns the IP address of each network interface, by interface name."""
 
 _SIOCGIFADDR: Final = 0x8915
@@ -28,7 +28,7 @@ def list_local_addresses() -> dict[str, str]:
     return addresses
 
 
-def render_address(template: str, interfaces: Interfaces = list_local_addresses) -> str:
+def render_address(template: str, list_interfaces: InterfaceLister = list_local_addresses) -> str:
     """Render a template. Raises TemplateError if it is malformed, or if this host has no matching address."""
 
     def require_first_address(addresses: Iterable[str]) -> str:
@@ -38,13 +38,13 @@ def render_address(template: str, interfaces: Interfaces = list_local_addresses)
         return address
 
     def find_private(*_ignored: str) -> str:
-        return require_first_address(address for address in interfaces().values() if _is_private(address))
+        return require_first_address(address for address in list_interfaces().values() if _is_private(address))
 
     def find_public(*_ignored: str) -> str:
-        return require_first_address(address for address in interfaces().values() if _is_private(address) is False)
+        return require_first_address(address for address in list_interfaces().values() if _is_private(address) is False)
 
     def find_by_interface(name: str) -> str:
-        return require_first_address(address for interface, address in interfaces().items() if interface == name)
+        return require_first_address(address for interface, address in list_interfaces().items() if interface == name)
 
     functions: dict[str, Function] = {
         **BUILTINS,

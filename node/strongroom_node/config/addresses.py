@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_cluster.network.tcp_ports import parse_port
-from strongroom_node.config.address_templates import Interfaces, list_local_addresses, render_address
+from strongroom_node.config.address_templates import InterfaceLister, list_local_addresses, render_address
 from strongroom_node.gotemplate import TemplateError
 
 API_PORT: Final = 8200
@@ -25,11 +25,11 @@ def split_address(address: str) -> tuple[str, int]:
     return host.removeprefix("[").removesuffix("]"), port_number
 
 
-def expand_template(address: str, interfaces: Interfaces = list_local_addresses) -> str:
+def expand_template(address: str, list_interfaces: InterfaceLister = list_local_addresses) -> str:
     """Fill in `{{ GetPrivateIP }}`, `{{ GetPublicIP }}` and `{{ GetInterfaceIP "eth0" }}`. Raises AddressInvalid."""
     if "{{" not in address:
         return address
     try:
-        return render_address(address, interfaces)
+        return render_address(address, list_interfaces)
     except TemplateError as error:
         raise AddressInvalid(f'the template in "{address}" did not resolve to an address: {error.message}') from error

@@ -26,10 +26,10 @@ _PARAMETERS: Final = {
 READERS: Final[Readers] = build_readers(_PARAMETERS)
 
 
-def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclaration:
+def decode_audit_device(block: Block, collector: NoticeCollector) -> DeviceDeclaration:
     """Decode and validate one stanza, without opening its device. Raises HCLError."""
     settings = dict(zip(("type", "path"), block.labels, strict=False))
-    settings |= decode_block(READERS, block.body, report, ("options",))
+    settings |= decode_block(READERS, block.body, collector, ("options",))
     kind = settings.get("type", "")
     path = settings.get("path", "").strip("/")
     if not kind or not path or len(block.labels) > 2:
@@ -40,7 +40,7 @@ def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclarat
         raise HCLError(
             block.position, f'unknown audit device type "{kind}"; valid types: {", ".join(registry.BUILTIN)}'
         )
-    options = _decode_options(kind, block.body, report)
+    options = _decode_options(kind, block.body, collector)
     try:
         sink_options, directories = _resolve_file(options) if kind == "file" else (options, file.AllowedDirectories())
         registry.check_options(kind, sink_options, directories)
@@ -54,7 +54,7 @@ def decode_audit_device(block: Block, report: NoticeCollector) -> DeviceDeclarat
         local=bool(settings.get("local")),
         sink_options=sink_options,
         directories=directories,
-        location=str(report.locate(block.position)),
+        location=str(collector.locate(block.position)),
     )
 
 
@@ -75,12 +75,12 @@ def check_audit_devices(declarations: Sequence[DeviceDeclaration], *, allows_pre
                 )
 
 
-def _decode_options(kind: str, body: ObjectValue, report: NoticeCollector) -> dict[str, str]:
+def _decode_options(kind: str, body: ObjectValue, collector: NoticeCollector) -> dict[str, str]:
     names = registry.COMMON_OPTIONS | registry.OPTIONS[kind]
     readers = {name: (name, values.read_string) for name in names}
     options: dict[str, str] = {}
     for block in iter_stanzas(body, "options", labels=0):
-        options |= decode_block(readers, block.body, report)
+        options |= decode_block(readers, block.body, collector)
     return options
 
 

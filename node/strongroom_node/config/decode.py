@@ -72,7 +72,7 @@ def list_secret_fields(config_class: type[Any]) -> frozenset[str]:
 def decode_block(
     readers: Readers,
     block: ObjectValue,
-    report: NoticeCollector,
+    collector: NoticeCollector,
     nested_blocks: Collection[str] = (),
 ) -> dict[str, Any]:
     """Decode the settings of a block into field values. The caller decodes `nested_blocks`.
@@ -86,7 +86,7 @@ def decode_block(
             continue
         reader = readers.get(item.name) or readers.get(item.name.lower())
         if reader is None:
-            report.warn_unknown_key(item, {*readers, *nested_blocks})
+            collector.warn_unknown_key(item, {*readers, *nested_blocks})
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} does not accept a label")
@@ -102,7 +102,7 @@ def find_case_variants(parent: ObjectValue, name: str) -> list[str]:
 def iter_stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
     """Yield every block called `name`. Raises HCLError if an item of that name is not a block."""
     for variant in find_case_variants(parent, name):
-        for item in parent.named(variant):
+        for item in parent.find_all(variant):
             elements = item.value.items if isinstance(item.value, ListValue) else (item.value,)
             for element in elements:
                 if not isinstance(element, ObjectValue):

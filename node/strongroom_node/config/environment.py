@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from strongroom_node.config import values
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.config.schema import SCALARS, ServerConfig
+from strongroom_node.config.schema import TOP_LEVEL_READERS, ServerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import apply_seal_environment
 from strongroom_node.config.sources import read_variable
-from strongroom_node.config.storage import DATABASE_LOGINS, RaftConfig, StorageConfig, parse_retry_join
+from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES, RaftConfig, StorageConfig, parse_retry_join
 from strongroom_node.hcl import HCLError, Kind, Literal, Position, Value
 
 _SETTINGS_BY_VARIABLE: Final = {
@@ -49,7 +49,7 @@ def apply_environment(
     for name, setting_name in _SETTINGS_BY_VARIABLE.items():
         variable = read_variable(environ, name)
         if variable is not None and setting_name not in ignored_settings:
-            changes[setting_name] = parse_value(variable[0], variable[1], SCALARS[setting_name][1])
+            changes[setting_name] = parse_value(variable[0], variable[1], TOP_LEVEL_READERS[setting_name][1])
     if "api_addr" not in changes:
         legacy_address = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if legacy_address:
@@ -74,7 +74,7 @@ def parse_value(name: str, text: str, read: Callable[[str, Value], Any]) -> Any:
 
 
 def _override_storage(storage: StorageConfig, environ: Mapping[str, str]) -> StorageConfig:
-    for name, variable_name in DATABASE_LOGINS.get(storage.type, {}).items():
+    for name, variable_name in DATABASE_CREDENTIAL_VARIABLES.get(storage.type, {}).items():
         if variable := read_variable(environ, variable_name):
             storage = replace(storage, settings={**storage.settings, name: variable[1]})
     if storage.raft is None:

@@ -1,4 +1,4 @@
-"""`listener "tcp"` and `listener "unix"`."""
+"""Decoding and validation of the `listener "tcp"` and `listener "unix"` stanzas."""
 
 import re
 from collections.abc import Mapping
@@ -42,7 +42,7 @@ class ListenerProfiling:
 
 
 @dataclass(frozen=True, slots=True)
-class ListenerInFlight:
+class ListenerInFlightLogging:
     """`inflight_requests_logging { }` in a listener."""
 
     unauthenticated_in_flight_requests_access: bool = setting(values.read_boolean, default=False)
@@ -169,7 +169,7 @@ class ListenerConfig:
 
     telemetry: ListenerTelemetry = field(default_factory=ListenerTelemetry)
     profiling: ListenerProfiling = field(default_factory=ListenerProfiling)
-    inflight_requests_logging: ListenerInFlight = field(default_factory=ListenerInFlight)
+    inflight_requests_logging: ListenerInFlightLogging = field(default_factory=ListenerInFlightLogging)
     sanitized: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """The stanza as it was written, without secrets."""
 
@@ -188,19 +188,19 @@ _READERS: Final = collect_readers(ListenerConfig)
 _NESTED_BLOCKS: Final[dict[str, type[Any]]] = {
     "telemetry": ListenerTelemetry,
     "profiling": ListenerProfiling,
-    "inflight_requests_logging": ListenerInFlight,
+    "inflight_requests_logging": ListenerInFlightLogging,
 }
 _PKI_SIGN_PATH: Final = re.compile(r"[^/\s](\S*[^/\s])?/sign/[^/\s]+")
 _DEFAULT_ADDRESSES: Final = {"tcp": "127.0.0.1:8200", "unix": "/run/vault.sock"}
 _SECRET_SETTINGS: Final = list_secret_fields(ListenerConfig)
 
 
-def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
+def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
     """Decode one `listener` stanza. Raises HCLError."""
-    settings = decode_block(_READERS, block.body, report, _NESTED_BLOCKS)
+    settings = decode_block(_READERS, block.body, collector, _NESTED_BLOCKS)
     for name, config_class in _NESTED_BLOCKS.items():
         for nested_block in iter_stanzas(block.body, name, labels=0):
-            settings[name] = config_class(**decode_block(collect_readers(config_class), nested_block.body, report))
+            settings[name] = config_class(**decode_block(collect_readers(config_class), nested_block.body, collector))
     if block.labels:
         settings["type"] = block.labels[0]
     if "type" not in settings:
@@ -210,21 +210,21 @@ def decode_listener(block: Block, report: NoticeCollector) -> ListenerConfig:
         raise HCLError(block.position, f'unsupported listener type "{settings["type"]}"; valid types: tcp, unix')
     settings["address"] = settings.get("address") or _DEFAULT_ADDRESSES[settings["type"]]
     if "tls_cipher_suites" in settings:
-        settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, report)
+        settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, collector)
     listener = ListenerConfig(
         **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k.lower() not in _SECRET_SETTINGS}
     )
     _check_listener(listener, block.position)
     for key in listener.custom_response_headers:
         if key != "default" and key.startswith("default"):  # no error, because earlier releases accept such a key
-            report.warn(f'custom_response_headers: "{key}" has no effect; did you mean "default"?', block.position)
+            collector.warn(f'custom_response_headers: "{key}" has no effect; did you mean "default"?', block.position)
     try:
         return _apply_defaults(listener)
     except AddressInvalid as error:
         raise HCLError(block.position, str(error)) from None
 
 
-def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeCollector) -> tuple[str, ...]:
+def _filter_cipher_suites(suites: tuple[str, ...], block: Block, collector: NoticeCollector) -> tuple[str, ...]:
     """Drop retired suites with a warning. Raises HCLError for an unknown name, or if all suites are retired."""
     value = block.body.find("tls_cipher_suites")
     position = block.position if value is None else value.position
@@ -241,7 +241,7 @@ def _filter_cipher_suites(suites: tuple[str, ...], block: Block, report: NoticeC
         return names
     if len(retired_suites) == len(names):
         raise HCLError(position, f"tls_cipher_suites: none of these suites is supported: {', '.join(retired_suites)}")
-    report.warn(
+    collector.warn(
         f"tls_cipher_suites: ignoring suites that are no longer supported: {', '.join(retired_suites)}", position
     )
     return tuple(name for name in names if name not in RETIRED_SUITES)

@@ -10,17 +10,17 @@ from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
 from strongroom_node.config.audit import check_audit_devices, decode_audit_device
 from strongroom_node.config.decode import Parameter, build_readers, decode_block, iter_stanzas
+from strongroom_node.config.default_directory import apply_default_storage_path
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.initialize.stanza import InitialRequest, decode_initialize
 from strongroom_node.config.listener import ListenerConfig, decode_listener
-from strongroom_node.config.local_copy import apply_default_storage_path
 from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
-from strongroom_node.config.schema import LEASE_TTL_SECONDS, SCALARS, ServerConfig
+from strongroom_node.config.schema import LEASE_TTL_SECONDS, TOP_LEVEL_READERS, ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import ConfigSource, read_sources
-from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_login
+from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_credentials
 from strongroom_node.config.telemetry import decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
@@ -101,10 +101,10 @@ def load_config(
 
 def load_seal_stanzas(paths: Sequence[str | Path], environ: Mapping[str, str]) -> tuple[SealConfig, ...]:
     """Load only the seals of a configuration, which need not have a storage or a listener. Raises ConfigInvalid."""
-    state = _MergedSettings()
+    merged_settings = _MergedSettings()
     for source in read_sources(paths, environ):
-        _add_source(state, source)
-    seals = apply_environment(ServerConfig(seals=tuple(state.seals)), environ, set()).seals
+        _add_source(merged_settings, source)
+    seals = apply_environment(ServerConfig(seals=tuple(merged_settings.seals)), environ, set()).seals
     _check_seals(seals)
     return seals
 
@@ -120,21 +120,21 @@ def merge_sources(
     """Merge sources into one configuration; later sources take precedence. Raises ConfigInvalid."""
     base = base or ServerConfig()
     builtin_location = SourceLocation("the built-in configuration")
-    state = _MergedSettings(
+    merged_settings = _MergedSettings(
         listeners=[(listener, builtin_location) for listener in base.listeners], seals=list(base.seals)
     )
     try:
         for source in sources:
-            _add_source(state, source)
-        return _finalize_config(state, base, environ, is_reload=is_reload, storage_types=storage_types)
+            _add_source(merged_settings, source)
+        return _finalize_config(merged_settings, base, environ, is_reload=is_reload, storage_types=storage_types)
     except ConfigInvalid as error:
         source_details = [f"read: {source}" for source in sources]
-        error.details = (*source_details, *(f"warning: {notice}" for notice in state.notices))
+        error.details = (*source_details, *(f"warning: {notice}" for notice in merged_settings.notices))
         raise
 
 
 def _finalize_config(
-    state: _MergedSettings,
+    merged_settings: _MergedSettings,
     base: ServerConfig,
     environ: Mapping[str, str],
     *,
@@ -144,69 +144,75 @@ def _finalize_config(
     """Apply the environment to the merged settings and validate the result. Raises ConfigInvalid."""
     config = replace(
         base,
-        **state.scalars,
-        listeners=tuple(listener for listener, _ in state.listeners),
-        seals=tuple(state.seals),
-        audit_devices=tuple(state.audit_devices),
-        initialize=tuple(state.initialize),
-        service_registration=state.registrations,
-        user_lockout={**base.user_lockout, **state.lockout},
+        **merged_settings.scalars,
+        listeners=tuple(listener for listener, _ in merged_settings.listeners),
+        seals=tuple(merged_settings.seals),
+        audit_devices=tuple(merged_settings.audit_devices),
+        initialize=tuple(merged_settings.initialize),
+        service_registration=merged_settings.registrations,
+        user_lockout={**base.user_lockout, **merged_settings.lockout},
     )
-    ignored_settings = {"log_level"} if is_reload and "log_level" in state.locations else set()
+    ignored_settings = {"log_level"} if is_reload and "log_level" in merged_settings.locations else set()
     config = _resolve_lease_ttls(
-        _resolve_addresses(apply_environment(config, environ, ignored_settings)), state.locations
+        _resolve_addresses(apply_environment(config, environ, ignored_settings)), merged_settings.locations
     )
     _check_config(config, storage_types)
     config = apply_default_storage_path(config, environ)
-    state.notices += collect_notices(config, state.locations)
-    return LoadedConfig(config, tuple(state.notices), state.locations)
+    merged_settings.notices += collect_notices(config, merged_settings.locations)
+    return LoadedConfig(config, tuple(merged_settings.notices), merged_settings.locations)
 
 
-def _add_source(state: _MergedSettings, source: ConfigSource) -> None:
-    """Merge one source into `state`. Raises ConfigInvalid."""
-    report = NoticeCollector(source.name)
+def _add_source(merged_settings: _MergedSettings, source: ConfigSource) -> None:
+    """Merge one source into `merged_settings`. Raises ConfigInvalid."""
+    collector = NoticeCollector(source.name)
     try:
-        _merge_document(state, source.tree, report)
+        _merge_document(merged_settings, source.tree, collector)
     except HCLError as error:
-        raise report.build_error(error) from None
+        raise collector.build_error(error) from None
     finally:
-        state.notices += report.notices
+        merged_settings.notices += collector.notices
 
 
-def _merge_document(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
-    """Merge the settings and stanzas of one document into `state`. Raises HCLError."""
-    state.scalars |= decode_block(SCALARS, tree, report, _BLOCK_NAMES)
-    _add_storage(state, tree, report)
+def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collector: NoticeCollector) -> None:
+    """Merge the settings and stanzas of one document into `merged_settings`. Raises HCLError."""
+    merged_settings.scalars |= decode_block(TOP_LEVEL_READERS, tree, collector, _BLOCK_NAMES)
+    _add_storage(merged_settings, tree, collector)
     for block in iter_stanzas(tree, "listener"):
-        _add_listener(state, decode_listener(block, report), report.locate(block.position))
-    state.seals += [decode_seal(block, report) for block in iter_stanzas(tree, "seal")]
-    if len(state.listeners) > LISTENERS_MAX or len(state.seals) > SEALS_MAX:
+        _add_listener(merged_settings, decode_listener(block, collector), collector.locate(block.position))
+    merged_settings.seals += [decode_seal(block, collector) for block in iter_stanzas(tree, "seal")]
+    if len(merged_settings.listeners) > LISTENERS_MAX or len(merged_settings.seals) > SEALS_MAX:
         raise HCLError(tree.position, "too many listener or seal stanzas")
-    state.audit_devices += [decode_audit_device(block, report) for block in iter_stanzas(tree, "audit", labels=2)]
+    merged_settings.audit_devices += [
+        decode_audit_device(block, collector) for block in iter_stanzas(tree, "audit", labels=2)
+    ]
     for block in iter_stanzas(tree, "telemetry", labels=0):
-        _set_stanza(state, "telemetry", decode_telemetry(block.body, report), report, block)
+        _set_stanza(merged_settings, "telemetry", decode_telemetry(block.body, collector), collector, block)
     for block in iter_stanzas(tree, "service_registration"):
-        state.registrations |= decode_registration(block, report)
+        merged_settings.registrations |= decode_registration(block, collector)
     for block in iter_stanzas(tree, "initialize"):
-        state.initialize += decode_initialize(block, state.initialize, report)
+        merged_settings.initialize += decode_initialize(block, merged_settings.initialize, collector)
     for block in iter_stanzas(tree, "user_lockout"):
-        _add_lockout(state, block, report)
+        _add_lockout(merged_settings, block, collector)
     for item in tree.items:
         name = item.name.lower()
-        scalar = SCALARS.get(name)
-        state.locations[scalar[0] if scalar else _STORAGE_STANZA_ALIASES.get(name, name)] = report.locate(item.position)
+        scalar = TOP_LEVEL_READERS.get(name)
+        merged_settings.locations[scalar[0] if scalar else _STORAGE_STANZA_ALIASES.get(name, name)] = collector.locate(
+            item.position
+        )
 
 
-def _set_stanza(state: _MergedSettings, name: str, value: Any, report: NoticeCollector, block: Block) -> None:
+def _set_stanza(
+    merged_settings: _MergedSettings, name: str, value: Any, collector: NoticeCollector, block: Block
+) -> None:
     """Set a stanza of which the configuration has only one. It replaces an earlier one; they are not merged."""
-    previous_location = state.locations.get(name)
-    if previous_location is not None and state.scalars.get(name) != value:
-        report.warn(f"{name} replaces the whole stanza at {previous_location}", block.position)
-    state.locations[name] = report.locate(block.position)
-    state.scalars[name] = value
+    previous_location = merged_settings.locations.get(name)
+    if previous_location is not None and merged_settings.scalars.get(name) != value:
+        collector.warn(f"{name} replaces the whole stanza at {previous_location}", block.position)
+    merged_settings.locations[name] = collector.locate(block.position)
+    merged_settings.scalars[name] = value
 
 
-def _add_storage(state: _MergedSettings, tree: ObjectValue, report: NoticeCollector) -> None:
+def _add_storage(merged_settings: _MergedSettings, tree: ObjectValue, collector: NoticeCollector) -> None:
     """Merge the storage stanzas. A later source replaces a stanza entirely; one source may define each only once."""
     seen_names: set[str] = set()
     for name, canonical_name in _STORAGE_STANZA_ALIASES.items():
@@ -214,25 +220,27 @@ def _add_storage(state: _MergedSettings, tree: ObjectValue, report: NoticeCollec
             if canonical_name in seen_names:
                 raise HCLError(block.position, f"only one {canonical_name} stanza is allowed")
             seen_names.add(canonical_name)
-            _set_stanza(state, canonical_name, decode_storage(name, block, report), report, block)
+            _set_stanza(merged_settings, canonical_name, decode_storage(name, block, collector), collector, block)
 
 
-def _add_lockout(state: _MergedSettings, block: Block, report: NoticeCollector) -> None:
+def _add_lockout(merged_settings: _MergedSettings, block: Block, collector: NoticeCollector) -> None:
     kind = block.labels[0].lower() if block.labels else "all"
     if kind not in ("all", "userpass", "ldap", "approle"):
         raise HCLError(block.position, f'user_lockout "{kind}": the type must be all, userpass, ldap or approle')
-    state.lockout.setdefault(kind, {}).update(decode_block(build_readers(_LOCKOUT_PARAMETERS), block.body, report))
+    merged_settings.lockout.setdefault(kind, {}).update(
+        decode_block(build_readers(_LOCKOUT_PARAMETERS), block.body, collector)
+    )
 
 
-def _add_listener(state: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:
+def _add_listener(merged_settings: _MergedSettings, listener: ListenerConfig, location: SourceLocation) -> None:
     """Append a listener, or replace an earlier one with the same address, which could not be bound twice."""
-    for index, (previous, previous_location) in enumerate(state.listeners):
+    for index, (previous, previous_location) in enumerate(merged_settings.listeners):
         if (previous.type, previous.address) == (listener.type, listener.address):
             text = f"listener on {listener.address} replaces the one configured at {previous_location}"
-            state.notices.append(ConfigNotice(text, location))
-            state.listeners[index] = (listener, location)
+            merged_settings.notices.append(ConfigNotice(text, location))
+            merged_settings.listeners[index] = (listener, location)
             return
-    state.listeners.append((listener, location))
+    merged_settings.listeners.append((listener, location))
 
 
 def _resolve_addresses(config: ServerConfig) -> ServerConfig:
@@ -313,5 +321,5 @@ def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None
         raise ConfigInvalid(f"{_format_location(storage.location)}{reason}; available types: {types}")
     if storage.type in ("file", "raft") and not storage.path:
         raise ConfigInvalid(f"{_format_location(storage.location)}'path' must be set")
-    if missing_login_message := describe_missing_login(storage):
-        raise ConfigInvalid(f"{_format_location(storage.location)}{missing_login_message}")
+    if missing_credentials_message := describe_missing_credentials(storage):
+        raise ConfigInvalid(f"{_format_location(storage.location)}{missing_credentials_message}")

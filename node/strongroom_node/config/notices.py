@@ -12,7 +12,7 @@ from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.storage import (
-    DATABASE_LOGINS,
+    DATABASE_CREDENTIAL_VARIABLES,
     LEGACY_SETTINGS,
     StorageConfig,
     list_ignored_storage_settings,
@@ -58,7 +58,7 @@ def _provides_ha_lock(config: ServerConfig) -> bool:
     return (
         storage is not None
         and ha_storage is not None
-        and storage.type in DATABASE_LOGINS
+        and storage.type in DATABASE_CREDENTIAL_VARIABLES
         and ha_storage.type == "consul"
     )
 
@@ -128,7 +128,7 @@ def report_storage_settings(storage: StorageConfig | None) -> Iterator[ConfigNot
         yield ConfigNotice(f"{name} of {stanza} has no effect in this version", location)
     if settings.get("disable_clustering"):
         yield ConfigNotice(f"disable_clustering of {stanza} has no effect in this version", location)
-    if storage.type in DATABASE_LOGINS and settings.get("ha_enabled") is False:
+    if storage.type in DATABASE_CREDENTIAL_VARIABLES and settings.get("ha_enabled") is False:
         yield ConfigNotice(f"ha_enabled of {stanza} has no effect: the nodes always elect a leader", location)
     if storage.type == "mysql" and not settings.get("tls_ca_file") and not settings.get("plaintext_connection_allowed"):
         yield ConfigNotice(

@@ -19,15 +19,15 @@ _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
 }
 
 
-def decode_registration(block: Block, report: NoticeCollector) -> dict[str, Mapping[str, Any]]:
+def decode_registration(block: Block, collector: NoticeCollector) -> dict[str, Mapping[str, Any]]:
     """Decode one stanza into `{type: settings}`; an unknown type yields a warning and `{}`. Raises HCLError."""
     kind = block.labels[0].lower() if block.labels else ""
     if not kind:
         raise HCLError(block.position, "service_registration type must be specified")
     if kind not in BUILTIN:
-        report.warn(f'service_registration "{kind}" is not available in this version', block.position)
+        collector.warn(f'service_registration "{kind}" is not available in this version', block.position)
         return {}
-    settings = decode_block(build_readers(_PARAMETERS[kind]), block.body, report)
+    settings = decode_block(build_readers(_PARAMETERS[kind]), block.body, collector)
     for name in list_ignored_settings(_PARAMETERS[kind], settings):
-        report.warn(f'{name} of service_registration "{kind}" has no effect in this version', block.position)
+        collector.warn(f'{name} of service_registration "{kind}" has no effect in this version', block.position)
     return {kind: settings}

@@ -21,7 +21,7 @@ RELOADABLE_SETTINGS: Final = frozenset(
         "user_lockout",
     }
 )
-"""Top-level settings that a reload applies. A changed seal is only staged: see `server/seals.py`."""
+"""Top-level settings that a reload applies. A changed seal is loaded but not yet used: see `server/seals.py`."""
 
 RELOADABLE_LISTENER_SETTINGS: Final = frozenset(
     {

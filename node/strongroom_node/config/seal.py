@@ -56,7 +56,7 @@ class SealConfig:
     location: SourceLocation | None = field(default=None, compare=False)
 
 
-def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
+def decode_seal(block: Block, collector: NoticeCollector) -> SealConfig:
     """Decode one `seal` stanza. Raises HCLError."""
     kind = block.labels[0] if block.labels else ""
     if not kind and isinstance(type_attribute := block.body.find("type"), Literal):
@@ -69,9 +69,9 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
         name: (name, values.read_string) for name in valid_keys
     }
     readers |= build_readers(_COMMON_PARAMETERS)
-    settings = decode_block(readers, block.body, report)
+    settings = decode_block(readers, block.body, collector)
     for name in list_ignored_settings(_COMMON_PARAMETERS, settings):
-        report.warn(f'{name} of seal "{kind}" has no effect in this version', block.position)
+        collector.warn(f'{name} of seal "{kind}" has no effect in this version', block.position)
     settings.pop("type", None)
     return SealConfig(
         kind,
@@ -79,5 +79,5 @@ def decode_seal(block: Block, report: NoticeCollector) -> SealConfig:
         priority=settings.pop("priority", 0),
         disabled=settings.pop("disabled", False),
         settings=settings,
-        location=report.locate(block.position),
+        location=collector.locate(block.position),
     )

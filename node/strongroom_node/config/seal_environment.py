@@ -58,7 +58,7 @@ _PROVIDER_VARIABLES: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 }
 """Maps each setting to the provider's own variables; the first one that is set wins."""
 
-_STANZA_FIRST_SETTINGS: Final = frozenset({"address", "token"})
+_STANZA_PRECEDENCE_SETTINGS: Final = frozenset({"address", "token"})
 _AWS_CREDENTIAL_SETTINGS: Final = frozenset({"access_key", "secret_key", "session_token"})
 """AWS credentials, which must all come from one source: a mix of two key pairs cannot sign a request."""
 
@@ -69,7 +69,7 @@ def apply_seal_environment(seal: SealConfig, environ: Mapping[str, str]) -> Seal
     if str(stanza_settings.get("disallow_env_vars", "")).lower() in {"true", "1", "t"}:
         return seal
     environment_settings = _read_variables(seal.type, environ)
-    preserved_names = set(stanza_settings) if seal.disabled else _STANZA_FIRST_SETTINGS & set(stanza_settings)
+    preserved_names = set(stanza_settings) if seal.disabled else _STANZA_PRECEDENCE_SETTINGS & set(stanza_settings)
     if seal.type == "transit" and any(name.startswith("tls_") for name in seal.settings):
         preserved_names |= {name for name in environment_settings if name.startswith("tls_")}
     if seal.type == "awskms":

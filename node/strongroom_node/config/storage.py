@@ -146,7 +146,7 @@ _MYSQL_PARAMETERS: Final = {
     "max_connection_lifetime": Parameter(values.read_integer, None),
     "lock_table": Parameter(values.read_string, None),
 }
-DATABASE_LOGINS: Final = {
+DATABASE_CREDENTIAL_VARIABLES: Final = {
     "mysql": {"username": "MYSQL_USERNAME", "password": "MYSQL_PASSWORD"},
     "postgresql": {"connection_url": "PG_CONNECTION_URL"},
 }
@@ -203,7 +203,7 @@ LEGACY_SETTINGS: Final[Mapping[str, Callable[[str, Value], Any]]] = {
 """Top-level settings that legacy configurations put in the storage stanza."""
 
 
-def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageConfig:
+def decode_storage(name: str, block: Block, collector: NoticeCollector) -> StorageConfig:
     """Decode a storage stanza called `name`. Raises HCLError."""
     body = block.body
     kind = block.labels[0] if block.labels else ""
@@ -212,14 +212,14 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
     if not kind:
         raise HCLError(block.position, f"{name} type must be specified")
     kind = kind.lower()
-    location = report.locate(block.position)
+    location = collector.locate(block.position)
     legacy_readers = {key: (key, read) for key, read in LEGACY_SETTINGS.items()}
     if kind == "raft":
         raft_readers = collect_readers(RaftConfig)
-        decoded_settings = decode_block({**raft_readers, **legacy_readers}, body, report, {"retry_join", "type"})
+        decoded_settings = decode_block({**raft_readers, **legacy_readers}, body, collector, {"retry_join", "type"})
         settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in legacy_readers}
-        join_items = [item for variant in find_case_variants(body, "retry_join") for item in body.named(variant)]
-        joins = tuple(_decode_retry_join(item.value, report) for item in join_items)
+        join_items = [item for variant in find_case_variants(body, "retry_join") for item in body.find_all(variant)]
+        joins = tuple(_decode_retry_join(item.value, collector) for item in join_items)
         raft = RaftConfig(**decoded_settings, retry_join=tuple(join for group in joins for join in group))
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
@@ -228,7 +228,7 @@ def decode_storage(name: str, block: Block, report: NoticeCollector) -> StorageC
     if parameters is None:
         parameters = {item.name: Parameter(values.read_any, None) for item in body.items}
     readers = {**legacy_readers, **build_readers(parameters)}
-    return StorageConfig(kind, decode_block(readers, body, report, {"type"}), None, location)
+    return StorageConfig(kind, decode_block(readers, body, collector, {"type"}), None, location)
 
 
 def list_ignored_storage_settings(storage: StorageConfig) -> list[str]:
@@ -236,9 +236,9 @@ def list_ignored_storage_settings(storage: StorageConfig) -> list[str]:
     return list_ignored_settings(_PARAMETERS.get(storage.type, {}), storage.settings)
 
 
-def describe_missing_login(storage: StorageConfig) -> str:
+def describe_missing_credentials(storage: StorageConfig) -> str:
     """Return an error message if a database storage lacks a required setting, or else an empty string."""
-    for name, variable in DATABASE_LOGINS.get(storage.type, {}).items():
+    for name, variable in DATABASE_CREDENTIAL_VARIABLES.get(storage.type, {}).items():
         if not storage.settings.get(name):
             return f"'{name}' must be set in the stanza or with VAULT_{variable}"
     return ""
@@ -251,11 +251,11 @@ def parse_retry_join(text: str) -> tuple[RetryJoin, ...]:
     return () if value is None else _decode_retry_join(value, NoticeCollector("VAULT_RAFT_RETRY_JOIN"))
 
 
-def _decode_retry_join(value: Value, report: NoticeCollector) -> tuple[RetryJoin, ...]:
+def _decode_retry_join(value: Value, collector: NoticeCollector) -> tuple[RetryJoin, ...]:
     join_targets = []
     readers = collect_readers(RetryJoin)
     for element in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(element, ObjectValue):
             raise HCLError(element.position, "retry_join must be a block")
-        join_targets.append(RetryJoin(**decode_block(readers, element, report)))
+        join_targets.append(RetryJoin(**decode_block(readers, element, collector)))
     return tuple(join_targets)

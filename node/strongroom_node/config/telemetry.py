@@ -1,4 +1,4 @@
-"""`telemetry { }` of the server."""
+"""Decoding of the server's `telemetry` stanza."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -69,9 +69,9 @@ class TelemetryConfig:
 _READERS: Final = collect_readers(TelemetryConfig)
 
 
-def decode_telemetry(body: ObjectValue, report: NoticeCollector) -> TelemetryConfig:
+def decode_telemetry(body: ObjectValue, collector: NoticeCollector) -> TelemetryConfig:
     """Decode the `telemetry` stanza. Raises HCLError."""
-    telemetry = TelemetryConfig(**decode_block(_READERS, body, report))
+    telemetry = TelemetryConfig(**decode_block(_READERS, body, collector))
     if any(not rule.startswith(("+", "-")) for rule in telemetry.prefix_filter):
         raise HCLError(body.position, "each prefix_filter must begin with + or -")
     if not 1 <= telemetry.num_lease_metrics_buckets <= 10_000:

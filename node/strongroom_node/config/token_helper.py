@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from strongroom_client.decoding import decode_document
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.errors import ClientError
 
 TOKEN_FILE = ".vault-token"
@@ -100,12 +100,12 @@ class ProgramTokenHelper:
 def load_token_helper(environment: Mapping[str, str]) -> TokenHelper:
     """Return the token helper from the user's configuration, or else the token file. Raises TokenHelperFailed."""
     home = environment.get("HOME", "") or os.path.expanduser("~")  # noqa: PTH111  -- pathlib costs 5 ms
-    path = variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118
+    path = get_variable(environment, "CONFIG_PATH") or os.path.join(home, CONFIG_FILE)  # noqa: PTH118
     program = _read_configured_program(path)
     if program:
-        helper_variables = {"VAULT_ADDR": variable(environment, "ADDR") or "https://127.0.0.1:8200"}
+        helper_variables = {"VAULT_ADDR": get_variable(environment, "ADDR") or "https://127.0.0.1:8200"}
         return ProgramTokenHelper(program, {**environment, **helper_variables})
-    return FileTokenHelper(variable(environment, "TOKEN_PATH") or os.path.join(home, TOKEN_FILE))  # noqa: PTH118
+    return FileTokenHelper(get_variable(environment, "TOKEN_PATH") or os.path.join(home, TOKEN_FILE))  # noqa: PTH118
 
 
 def _read_configured_program(path: str) -> str:

@@ -26,19 +26,20 @@ class ACLResolver:
     """Compiles the policies of a token together with those of its entity.
 
     Look up a caller's token, entity and policies here, not in the namespace's own stores. Outside the root namespace, a
-    subclass also resolves the tokens of ancestors, which those stores do not hold.
+    subclass also resolves the tokens of ancestor namespaces, which those stores do not hold. A token's *home* is the
+    namespace that issued it.
     """
 
     def __init__(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> None:
         self._policies = policies
         self._identity = identity
         self._tokens = tokens
-        self._home = tokens.namespace.token_home
+        self._home = tokens.namespace.token_namespace_id
         self.lookup_token: Callable[[str], TokenEntry | None] = tokens.lookup
         """Returns the entry of a token that is valid in this namespace, or None."""
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
-        """Return the identity policies that a token has in its home, or None if its entity is disabled or deleted."""
+        """Return a token's identity policies in its own namespace, or None if its entity is disabled or deleted."""
         if not entry.entity_id:
             return ()
         entity = self._identity.resolve(entry.entity_id)
@@ -51,7 +52,7 @@ class ACLResolver:
         return self._tokens
 
     def get_identity_store(self, entry: TokenEntry) -> IdentityStore:  # noqa: ARG002 -- as above
-        """Return the identity store of a caller's home."""
+        """Return the identity store of the namespace that issued a caller's token."""
         return self._identity
 
     def find_identity_store(self, entity_id: str) -> IdentityStore:  # noqa: ARG002 -- as above
@@ -59,7 +60,7 @@ class ACLResolver:
         return self._identity
 
     def list_identity_stores(self) -> dict[str, IdentityStore]:
-        """Return the identity stores from the root namespace down to this one, by the home of their tokens."""
+        """Return the identity stores of this namespace and its ancestors, by `Namespace.token_namespace_id`."""
         return {self._home: self._identity}
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
@@ -74,7 +75,7 @@ class ACLResolver:
         return self._policies.get_acl(names, context, inline=inline)
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
-        """Return the policies that `get_acl` compiles for a valid token, per namespace, starting with its home."""
+        """Return the policies that `get_acl` compiles for a valid token, per namespace, the token's own first."""
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return [PolicySource(self._tokens.namespace, self._policies, (*entry.policies, *identity_policies), context)]
 

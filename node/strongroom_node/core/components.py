@@ -54,7 +54,7 @@ from strongroom_storage.scope import Scope
 class Components:
     """All components that the pipeline's steps and the paths below `sys/` use in one namespace.
 
-    They are built on the namespace's `scope`. Only the root namespace has the `barrier`, `settings` and `quotas`.
+    `scope` is the namespace's part of the store. Only the root namespace has the `barrier`, `settings` and `quotas`.
     """
 
     namespace: Namespace
@@ -72,6 +72,7 @@ class Components:
     acl_resolver: ACLResolver
     lockout: UserLockout
     carried_lockouts: CarriedLockouts
+    """The user lockouts that `operator takeover` converted from a Vault or OpenBao backup."""
     tokens: TokenStore
     secrets: LeasedSecrets
     leases: LeaseStore
@@ -132,7 +133,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
-    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_held)
+    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_on_hold)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
@@ -181,10 +182,12 @@ def _build_wrapping(
     """Construct the components that issue wrapping tokens, which can be unwrapped from any namespace."""
 
     def find_wrapper(token: str) -> ResponseWrapper | None:
-        return None if (home := deps.find_home(token)) is None else home.wrapping
+        issuer = deps.find_issuer_components(token)
+        return None if issuer is None else issuer.wrapping
 
     def find_approvals(token: str) -> ApprovalStep | None:
-        return None if (home := deps.find_home(token)) is None else home.approvals
+        issuer = deps.find_issuer_components(token)
+        return None if issuer is None else issuer.approvals
 
     scope = deps.scope
     now = node.now

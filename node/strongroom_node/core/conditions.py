@@ -28,10 +28,12 @@ class ConditionChecker:
             raise PolicyDenied
         approvals = self._components.approvals
         if decision.control_groups:
-            approvals.admit(request, decision)  # may deny here what an older active node would allow
+            approvals.mark_needs_approval(
+                request, decision
+            )  # before forwarding: an older active node would not deny it
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
         lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
-        # A rebuilt response only reports a write that has committed, for which the passcode was used up.
+        # `request.written` means that the write has committed and consumed its passcode; only the response is rebuilt.
         if lacks_mfa and not request.written and not approvals.has_passed_mfa(request, decision):
             if validated_mfa:  # the policies changed during the validation, which has used up the passcodes
                 raise PolicyDenied
@@ -43,8 +45,8 @@ class ConditionChecker:
     async def require_step_up_mfa(self, request: Request, method_names: Iterable[str]) -> None:
         """Validate the request's `X-Vault-MFA` for every method. Raises PermissionDenied or NotActive.
 
-        The methods are those of the token's home, which holds the entity's secrets and used passcodes. A login and a
-        request therefore cannot use the same passcode.
+        The MFA methods are those of the namespace that issued the token, which stores the entity's MFA secrets and
+        used passcodes. A login and a request therefore cannot use the same passcode.
         """
         await self._require_active()  # only the active node can record the attempt
         entry = request.auth

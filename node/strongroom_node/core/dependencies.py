@@ -24,7 +24,7 @@ class DescendantAccess(Protocol):
     """Opens the namespaces below one namespace. Paths are relative to it, and reach no ancestor or sibling."""
 
     def locate(self, path: str) -> tuple[str, str]:
-        """Return the ID of the namespace that a path leads into, possibly this one, and the rest of the path."""
+        """Split a path into the ID of its namespace, possibly this one, and the path relative to that namespace."""
 
     def find_within(self, namespace_id: str) -> Namespace | None:
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
@@ -36,7 +36,7 @@ class DescendantAccess(Protocol):
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
 
     def lookup_token(self, token: str) -> TokenEntry | None:
-        """Return the entry of a token whose home is this namespace or a descendant, or None."""
+        """Return the entry of a token that this namespace or a descendant issued, or None."""
 
     def require_unlocked(self) -> None:
         """Raise NamespaceLocked if this namespace or an ancestor is locked."""
@@ -64,8 +64,11 @@ class NamespaceDependencies(Protocol):
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
         """Create the resolver that builds the ACL of a caller's token."""
 
-    def find_home(self, token: str) -> "Components | None":
-        """Return the components of a wrapping token's home, or None for this namespace. Raises NamespaceLocked."""
+    def find_issuer_components(self, token: str) -> "Components | None":
+        """Return the components of the namespace that issued a wrapping token, or None if this namespace issued it.
+
+        Raises NamespaceLocked.
+        """
 
     def run_request(self, request: Request) -> Awaitable[Response | None]:
         """Handle a request on this node, like one that a client has just sent."""

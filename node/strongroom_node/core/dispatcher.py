@@ -25,7 +25,7 @@ class RequestDispatcher:
 
     `run` handles a request on this node. `gateway` selects the node that handles a request, and is None for a
     standalone node. `translate_fenced` returns the error for a write to a record that this site may not write.
-    `list_other_requests` returns the in-flight requests of this node's other processes.
+    `list_other_process_requests` returns the in-flight requests of this node's other processes.
     """
 
     def __init__(
@@ -35,7 +35,7 @@ class RequestDispatcher:
         run: RequestRunner,
         gateway: Gateway | None,
         translate_fenced: Callable[[Request, WriteFenced], Exception],
-        list_other_requests: Callable[[], dict[str, Any]],
+        list_other_process_requests: Callable[[], dict[str, Any]],
     ) -> None:
         self._components = components
         self._barrier = components.barrier
@@ -43,7 +43,7 @@ class RequestDispatcher:
         self._run = run
         self.gateway = gateway
         self._translate_fenced = translate_fenced
-        self._list_other_requests = list_other_requests
+        self._list_other_requests = list_other_process_requests
         self._in_flight: dict[str, tuple[float, Request]] = {}
 
     def handle(self, request: Request) -> Coroutine[Any, Any, Response | None]:
@@ -110,7 +110,7 @@ class RequestDispatcher:
             return response
         finally:
             self._in_flight.pop(request.id, None)
-            self._components.metrics.record_handled(request, response, time.perf_counter() - started_at)
+            self._components.metrics.record_completed_request(request, response, time.perf_counter() - started_at)
 
 
 def _get_full_path(request: Request) -> str:

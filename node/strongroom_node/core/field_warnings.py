@@ -5,7 +5,7 @@ from typing import Final
 from strongroom_node.sdk.fields import Ignored
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import LISTS, Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 
 _LIST_PARAMETERS: Final = frozenset({"list", "scan", "after", "limit", "help"})
 _UNRECOGNIZED_WARNING: Final = "Endpoint ignored these unrecognized parameters: [{}]"
@@ -20,7 +20,7 @@ _HEADER_NAME_LENGTH_MAX: Final = 64
 def warn_of_ignored_fields(request: Request, declaration: Path, response: Response | None) -> Response | None:
     """Return the response with a warning for each field of the request that had no effect.
 
-    A field that only Vault implements turns a 204 into a 200, because Vault's clients show only warnings in a body.
+    For a Vault field that we accept but ignore, a 204 becomes a 200: Vault's clients show warnings only from a body.
     """
     captures = declaration.captures
     recognized_names = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
@@ -51,4 +51,4 @@ def _warn_in_header(unrecognized_names: list[str], declaration: Path) -> Respons
 
     suggestions = [matches[0] for name in names if (matches := get_close_matches(name, declaration.fields, n=1))]
     hint = f"; did you mean {', '.join(suggestions)}?" if suggestions else ""
-    return build_empty_response(_UNRECOGNIZED_WARNING.format(" ".join(names)) + hint)
+    return build_warning_response(_UNRECOGNIZED_WARNING.format(" ".join(names)) + hint)

@@ -1,5 +1,6 @@
 """The hold after `operator takeover`: the cluster does not modify external systems until an operator activates it.
 
+A takeover converts a Vault or OpenBao backup into our storage, while the old cluster may still be running.
 The hold is replicated to secondary sites and included in snapshots, so every copy of the converted data is on hold too.
 """
 
@@ -56,14 +57,14 @@ class TakeoverHold:
         """Return the state, or None if this cluster was not created by a takeover. Raises BarrierSealed."""
         return self._view.get_checked(_STATE_KEY, _decode_state)
 
-    def is_held(self) -> bool:
+    def is_on_hold(self) -> bool:
         """Return whether the cluster is on hold, awaiting activation. Raises BarrierSealed."""
         state = self.get_state()
         return state is not None and not state.activated_at
 
     def require_no_hold(self) -> None:
         """Raise ClusterOnHold if the cluster has not been activated yet."""
-        if self.is_held():
+        if self.is_on_hold():
             raise ClusterOnHold
 
     def read_report(self) -> dict[str, Any]:
@@ -90,7 +91,7 @@ class TakeoverHold:
 
     async def warn_until_activated(self) -> None:
         """Log a warning periodically until the cluster is activated."""
-        while self.is_held():
+        while self.is_on_hold():
             _log.warning(
                 "cluster is on hold after a takeover: no external credential is created, revoked or rotated",
                 advice="shut down the old cluster permanently, then write to sys/takeover/activate",

@@ -36,11 +36,11 @@ class LeasedSecrets:
 
     def is_on_hold(self) -> bool:
         """Return whether the cluster is on hold after a takeover."""
-        return self._hold.is_held()
+        return self._hold.is_on_hold()
 
-    def waits_for_activation(self, lease: Lease) -> bool:
-        """Return whether the hold forbids revoking and renewing a lease. All leases of a mount are treated alike."""
-        mount = self._mounts.get_by_accessor(lease.mount_accessor) if self._hold.is_held() else None
+    def is_blocked_by_hold(self, lease: Lease) -> bool:
+        """Return whether the post-takeover hold forbids revoking and renewing a lease. This depends on its mount."""
+        mount = self._mounts.get_by_accessor(lease.mount_accessor) if self._hold.is_on_hold() else None
         if mount is None or lease.is_token:
             return False
         try:
@@ -85,7 +85,7 @@ class LeasedSecrets:
         handler = self._find_handler(lease)
         if handler is None or handler.secret_type.renew is None:
             raise BadRequest("lease is not renewable")
-        if self.waits_for_activation(lease):
+        if self.is_blocked_by_hold(lease):
             raise ClusterOnHold
         route = handler.route
         request = _build_request(Operation.RENEW, route, lease)
@@ -105,7 +105,7 @@ class LeasedSecrets:
         mount = self._mounts.get_by_accessor(accessor)
         if mount is None and not self._mounts.trash.contains(accessor):
             return None
-        if mount is None or mount.tainted:  # a restored mount needs its tasks
+        if mount is None or mount.tainted:  # keep the task: the mount may be restored
             raise SystemUnreachable("the mount is being disabled or moved")  # causes an early retry
         route = self._router.get_route(mount)
         task = next((task for task in route.type.tasks if task.name == kind), None)

@@ -80,7 +80,7 @@ class LoginProcessor:
                 await self._require_mfa(enforcements, entity_id, factors, request.remote_address)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
-            if not self._components.identity.is_active(entity_id):  # it may be disabled during an MFA push
+            if not self._components.identity.is_active(entity_id):  # the entity may be disabled during an MFA push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
         entry = await self._issue_token(

@@ -20,11 +20,11 @@ _log = structlog.get_logger("core")
 
 
 def require_removable(components: Components, mount: Mount) -> None:
-    """Raise ClusterOnHold if removing a mount during the hold could change an external system, or abandon a lease."""
-    if not components.hold.is_held():
+    """Raise ClusterOnHold if a removal during the takeover hold could change an external system or orphan a lease."""
+    if not components.hold.is_on_hold():
         return
     lease = components.leases.find_first(mount.path)
-    if lease is not None and components.secrets.waits_for_activation(lease):
+    if lease is not None and components.secrets.is_blocked_by_hold(lease):
         raise ClusterOnHold
     with suppress(BadRequest):  # its plugin is not installed
         if components.plugins.find_mount_type(mount).tear_down is not None:

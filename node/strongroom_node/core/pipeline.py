@@ -50,7 +50,7 @@ _NO_MEDIA_TYPES: frozenset[str] = frozenset()
 
 
 class NamespaceBoundary(Protocol):
-    """The queries that a pipeline may make about other namespaces."""
+    """The interface through which a pipeline gets information about other namespaces."""
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
         """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
@@ -109,7 +109,7 @@ class Pipeline:
             response = await self._call_engine(request, route)
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._postprocess_response(request, route, response)
-        except BaseException as error:  # includes cancellation: earlier effects may persist
+        except BaseException as error:  # a canceled request is audited too: it may have had effects
             if not isinstance(error, NotActive):  # the active node counts a request that is forwarded
                 components.usage.count(request)
             if components.audit.must_audit_response(request):
@@ -143,7 +143,7 @@ class Pipeline:
         return declaration
 
     def _admit(self, request: Request, route: Route | None) -> None:
-        """Reject a request that this namespace never serves to any caller. Overridden outside of root."""
+        """Reject a request that this namespace serves to no caller. Non-root namespaces override this method."""
 
     # --- token ---------------------------------------------------------------------------------------
 
@@ -272,7 +272,7 @@ class Pipeline:
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
         if request.approval is not None:
-            return await self._run_controlled(request, route)
+            return await self._run_with_approval(request, route)
         response = await self._run_handler(handler, route, request)
         if response is None:
             if request.operation in _READ_OPERATIONS:
@@ -285,7 +285,7 @@ class Pipeline:
             return response
         return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
 
-    async def _run_controlled(self, request: Request, route: Route) -> Response | None:
+    async def _run_with_approval(self, request: Request, route: Route) -> Response | None:
         """Store a request that needs approval. If it is already approved, consume the approval and run it."""
         if (deferral := await self._components.approvals.defer_or_claim(request, route.mount)) is not None:
             return deferral
@@ -293,7 +293,7 @@ class Pipeline:
         return await self._call_engine(request, route)
 
     def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
-        if self._components.hold.is_held() and is_rejected_on_hold(route.type, declaration, request.operation):
+        if self._components.hold.is_on_hold() and is_rejected_on_hold(route.type, declaration, request.operation):
             raise ClusterOnHold
 
     def _recheck_route(self, request: Request, route: Route | None) -> Route:
@@ -324,7 +324,7 @@ class Pipeline:
         """Run a handler that needs the active node, or a login, which is subject to the lockout."""
         declaration = request.declaration
         if declaration is not None and declaration.where is _ACTIVE:
-            await self._require_active()  # the handler may act without a write, which a standby would not reject
+            await self._require_active()  # a standby rejects only writes, not other side effects
         if declaration is None or not declaration.unauthenticated or route.type.get_login_alias is None:
             return await handler(route.engine, request)
         alias = route.type.get_login_alias(request)
@@ -379,8 +379,8 @@ async def read_body(request: Request) -> None:
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_authenticated = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
         media_types = _NO_MEDIA_TYPES if declaration is None else declaration.bodies
-        is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_known=is_authenticated)
-        request.data = {} if is_raw else await deferred_body.read(is_known=is_authenticated)
+        is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_authenticated=is_authenticated)
+        request.data = {} if is_raw else await deferred_body.read(is_authenticated=is_authenticated)
         request.unread = None
 
 

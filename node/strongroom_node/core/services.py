@@ -24,7 +24,7 @@ from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.usage.counting import Coverage, ProcessCounters
+from strongroom_node.usage.counting import CountingCoverage, ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.cache_budget import CacheBudget
@@ -44,13 +44,14 @@ class NodeServices:
         require_active: Callable[[], Awaitable[None]],
         now: Callable[[], float] = time.time,
         monotonic: Callable[[], float] = time.monotonic,
-        flush_usage: Callable[[], Awaitable[Coverage]] | None = None,
+        flush_usage: Callable[[], Awaitable[CountingCoverage]] | None = None,
         get_term: Callable[[], Hashable | None] = lambda: None,
     ) -> None:
         """Construct the services without reading or starting anything.
 
-        `buckets` count requests for all processes of the node. `require_active` raises NotActive unless this node is
-        confirmed as the active node. `flush_usage` stores the usage counters of all nodes, and is None in a worker.
+        `buckets` are the rate limit buckets that the node's processes share. `require_active` raises NotActive unless
+        this node is confirmed as the active node. `flush_usage` stores the usage counters of all nodes, and is None in
+        a worker process.
         `get_term` is described at `PluginHost`.
         """
         self.barrier, self.config, self.settings = barrier, config, settings

@@ -1,7 +1,7 @@
-"""A backup of a trashed mount's tasks, for as long as a node of a version without the trash may become active.
+"""Backs up the scheduled tasks of a disabled mount in the trash, while an older node could become active.
 
-Such a node deletes a due task whose mount is not in the table, so a restored mount would never rotate again. The backup
-is below the mount's own prefix, so that erasing the mount erases it too.
+A version without the trash deletes a due task whose mount is not in the mount table, so a restored mount would never
+rotate its credentials again. The backup is below the mount's own prefix, so that erasing the mount erases it too.
 """
 
 from typing import Final
@@ -13,7 +13,7 @@ from strongroom_node.lease_index.index import PAGE_SIZE, LeaseIndex
 from strongroom_node.sdk.mount import Mount
 
 _TRASH_FORMAT: Final = 3
-"""The format from which no backup is needed: every version that reads it keeps the tasks of a trashed mount."""
+"""The first storage format that needs no backup: every version that supports it keeps a trashed mount's tasks."""
 
 _PREFIX: Final = ".trashed-tasks/"
 

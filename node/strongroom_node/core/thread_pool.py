@@ -24,21 +24,21 @@ ALL_TENANTS_QUEUED_MAX: Final = QUEUED_MAX * 3 // 4
 """The queue limits for one top-level namespace with its descendants, and for all namespaces other than root."""
 
 POLICY_THREADS: Final = 3
-"""Threads that compile large policies. They need the GIL, so their number serves fairness, not throughput."""
+"""Threads that compile large policies. They need the GIL, so more threads improve fairness, not throughput."""
 
 ENGINE_THREADS: Final = 4
 """Threads in each of the engines' two pools, for short and for long work. More would only queue on two cores."""
 
 LOGIN_THREADS: Final = len(os.sched_getaffinity(0))
-"""Threads that verify passwords and certificates at login: one per CPU, unless other requests need one."""
+"""Threads that verify passwords and certificates at login: one per CPU. One stays idle under high request load."""
 
 BUSY_REQUESTS_PER_SECOND: Final = 50
-"""Above this rate of other requests, one CPU is reserved for them. Niceness alone delays each by milliseconds."""
+"""The request rate above which one CPU is reserved for the event loop. Niceness alone leaves millisecond delays."""
 
 _SAMPLE_INTERVAL_SECONDS: Final = 0.25
 
 NICENESS: Final = 10
-"""The nice value of pool threads, so that one that wakes up does not preempt the event loop's thread."""
+"""The nice value of pool threads, so that a waking pool thread does not preempt the event loop's thread."""
 
 
 class _Job(NamedTuple):
@@ -50,8 +50,9 @@ class _Job(NamedTuple):
 class ThreadPool:
     """A thread pool with a bounded queue, which no tenant can fill.
 
-    One tenant may use half of the threads, and all tenants together leave one to the root namespace. With
-    `reserves_threads=False`, which suits short work, a tenant may use every thread.
+    A tenant is a top-level namespace with its descendants. One tenant may use half of the threads, and one thread is
+    reserved for the root namespace. With `reserves_threads=False`, which suits short work, a tenant may use every
+    thread.
     `count_other_requests` returns the number of requests handled so far. While their rate is high, one thread stays
     idle.
     """
@@ -66,8 +67,8 @@ class ThreadPool:
         self._count_requests = count_other_requests
         self._last_sample = time.monotonic(), count_other_requests()
         self._reserved_threads = 0
-        self._tenant_threads = max(1, threads // 2) if reserves_threads else threads
-        self._all_tenants_threads = max(1, threads - 1) if reserves_threads else threads
+        self._threads_per_tenant_max = max(1, threads // 2) if reserves_threads else threads
+        self._all_tenants_threads_max = max(1, threads - 1) if reserves_threads else threads
         self._pending_by_tenant: Counter[str] = Counter()  # calls that are queued or running
         self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
         self._tenant_lock = threading.Lock()  # guards the next two attributes, which pool threads also change
@@ -120,9 +121,9 @@ class ThreadPool:
 
     def _submit_deferred_jobs(self) -> None:
         """Submit jobs within the thread limits, the tenant with the fewest threads first. Needs `_tenant_lock`."""
-        while self._deferred_jobs and self._submitted_by_tenant.total() < self._all_tenants_threads:
+        while self._deferred_jobs and self._submitted_by_tenant.total() < self._all_tenants_threads_max:
             tenant = min(self._deferred_jobs, key=self._submitted_by_tenant.__getitem__)
-            if self._submitted_by_tenant[tenant] >= self._tenant_threads:
+            if self._submitted_by_tenant[tenant] >= self._threads_per_tenant_max:
                 return
             jobs = self._deferred_jobs.pop(tenant)
             job = jobs.popleft()

@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 
 from strongroom_node.core.acl_resolver import ACLResolver
-from strongroom_node.core.approvals.child_tokens import ChildAccess
+from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
@@ -56,11 +56,11 @@ class CoreTokenSupport:
         parent, resolver = request.auth, self._acl_resolver
         if parent is None or not (acl := resolver.get_acl(parent, request.identity_policies)).has_conditions:
             return
-        child = msgspec.structs.replace(draft, namespace=request.resolved_namespace.token_home)
+        child = msgspec.structs.replace(draft, namespace=request.resolved_namespace.token_namespace_id)
         identity_policies = self.get_identity_policies(child.entity_id)
         is_same_identity = (child.namespace, child.entity_id) == (parent.namespace, parent.entity_id)
         inherited_policies = frozenset((*child.policies, *identity_policies) if is_same_identity else ())
-        access = ChildAccess(
+        access = ChildTokenAccess(
             await resolver.load_acl(child, identity_policies),
             has_entity=bool(child.entity_id),
             has_spellings=lambda path: self._router.find_spelling(path) is not None,

@@ -1,4 +1,7 @@
-"""The usage data of one namespace: its request counter, and its stored counters, last reads and censuses."""
+"""The usage data of one namespace: request counts, the last read time of each KV secret, and censuses.
+
+A census is a periodic count of the namespace's tokens, leases, secrets and entities.
+"""
 
 import weakref
 from collections import Counter
@@ -51,7 +54,7 @@ class NamespaceUsage:
 
     # --- KV secrets, for `LastReads`
 
-    def identify(self, path: str) -> SecretID | None:
+    def resolve_secret(self, path: str) -> SecretID | None:
         """Return the KV secret whose value an API path serves, whether or not it exists."""
         mounts = self._mounts.all()
         prefix_end = 0
@@ -70,7 +73,7 @@ class NamespaceUsage:
     # --- scans
 
     async def iter_leases(self, delay_factor: float) -> AsyncGenerator[OwnedLease, None]:
-        """Yield every token and leased secret with its owner, idling `delay_factor` times as long as the scan works."""
+        """Yield every token and leased secret with its owner. Sleep `delay_factor` times each page's scan time."""
         leases = self._open_view("lease/id/")
         tokens = self._open_view("token/")
         async for lease_ids in iter_key_pages(leases, "", delay_factor):
@@ -80,14 +83,14 @@ class NamespaceUsage:
 
     async def count_records(self, delay_factor: float) -> Counter[Group]:
         """Count the entities, and the secrets of each KV mount."""
-        sizes = Counter(
+        counts = Counter(
             {Group("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
         )
         for mount in tuple(filter(is_kv_mount, self._mounts.all().values())):
             for prefix in SECRET_KEY_PREFIXES:
                 view = self._open_view(mount.storage_prefix)
-                sizes[Group("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)
-        return +sizes
+                counts[Group("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)
+        return +counts
 
     # --- maintenance on the active node
 
@@ -98,10 +101,10 @@ class NamespaceUsage:
         last_census_time = max(self.censuses.list_times(), default=0)
         if now < last_census_time + INTERVAL_SECONDS:
             return
-        sizes = await self.count_records(BACKGROUND_DELAY_FACTOR)
+        counts = await self.count_records(BACKGROUND_DELAY_FACTOR)
         async for lease in self.iter_leases(BACKGROUND_DELAY_FACTOR):
-            sizes[classify_lease(lease)] += 1
-        await self.censuses.store(now, sizes)
+            counts[classify_lease(lease)] += 1
+        await self.censuses.store(now, counts)
         if last_census_time // DAY != now // DAY:
             await self.last_reads.prune()
 

@@ -89,15 +89,15 @@ class ResponseWrapper:
         now: Callable[[], float],
         api_address: Callable[[], str],
         key_view: StorageView,
-        find_home_wrapper: Callable[[str], "ResponseWrapper | None"],
+        find_issuer_wrapper: Callable[[str], "ResponseWrapper | None"],
     ) -> None:
         """Create one namespace's wrapper.
 
         `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it.
-        `find_home_wrapper` returns the wrapper of a token's namespace, or None for a token of this namespace. A
+        `find_issuer_wrapper` returns the wrapper of a token's namespace, or None for a token of this namespace. A
         wrapping token is its holder's credential, so it can be unwrapped from any namespace.
         """
-        self._find_home_wrapper = find_home_wrapper
+        self._find_issuer_wrapper = find_issuer_wrapper
         self._tokens = tokens
         self._now = now
         self._api_address = api_address
@@ -125,7 +125,7 @@ class ResponseWrapper:
             request.data["token"] = inner_token
         else:
             inner_token = request.token = self.extract_token(request.token)
-        if (self._find_home_wrapper(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
+        if (self._find_issuer_wrapper(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
             raise BadRequest(INVALID_TOKEN)
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
@@ -163,7 +163,7 @@ class ResponseWrapper:
     def create_token_in_transaction(
         self, tx: Transaction, record: WrapRecord, policy: str
     ) -> tuple[WrapInfo, TokenEntry]:
-        """Create a wrapping token without contents. A control group's token survives unwraps before the approval."""
+        """Create a wrapping token without contents. A control group's token has no use limit."""
         draft = TokenEntry(
             key="",
             policies=(policy,),
@@ -185,14 +185,14 @@ class ResponseWrapper:
         If `token` is empty or the request's own, the request has already consumed it. Any other token is deleted in the
         transaction that reads the response, so exactly one of two concurrent callers succeeds. Raises BadRequest.
         """
-        own_entry = self._get_own_entry(request, token)
+        own_entry = self._get_callers_wrapping_entry(request, token)
         if own_entry is not None:
             stored_response = self._cubbyholes.get(f"{own_entry.key}/response")
             if stored_response is None:
                 raise BadRequest(NO_WRAP_INFO_MESSAGE)
             return _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
-        if (home_wrapper := self._find_home_wrapper(token)) is not None:
-            return await home_wrapper.unwrap(request, token)
+        if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
+            return await issuer_wrapper.unwrap(request, token)
         with self._tokens.view.transaction() as tx:
             _, body = self._consume_token(tx, token)
         await tx.commit()
@@ -200,8 +200,8 @@ class ResponseWrapper:
 
     async def rewrap(self, token: str) -> Response:
         """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
-        if (home_wrapper := self._find_home_wrapper(token)) is not None:
-            return await home_wrapper.rewrap(token)
+        if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
+            return await issuer_wrapper.rewrap(token)
         with self._tokens.view.transaction() as tx:
             record, body = self._consume_token(tx, token)
             renewed_record = msgspec.structs.replace(record, creation_time=self._now())
@@ -215,10 +215,10 @@ class ResponseWrapper:
         Clients check the path to detect a substituted token. Any tenant can mount an engine at the same path, so the
         path of a token from a descendant or a sibling starts with its namespace.
         """
-        if (home_wrapper := self._find_home_wrapper(token)) is not None:
-            home_record = home_wrapper.lookup(token)
-            prefix = self._tokens.namespace.build_prefix(home_wrapper._tokens.namespace)  # noqa: SLF001
-            return msgspec.structs.replace(home_record, creation_path=prefix + home_record.creation_path)
+        if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
+            issuer_record = issuer_wrapper.lookup(token)
+            prefix = self._tokens.namespace.build_relative_path(issuer_wrapper._tokens.namespace)  # noqa: SLF001
+            return msgspec.structs.replace(issuer_record, creation_path=prefix + issuer_record.creation_path)
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)
@@ -227,7 +227,7 @@ class ResponseWrapper:
             raise BadRequest(NO_WRAP_INFO_MESSAGE)
         return record
 
-    def _get_own_entry(self, request: Request, token: str) -> TokenEntry | None:
+    def _get_callers_wrapping_entry(self, request: Request, token: str) -> TokenEntry | None:
         """Return the request's own token entry if that is the wrapping token to unwrap."""
         auth = request.auth
         if auth is None or auth.policies != (WRAPPING,) or auth.num_uses != LAST_USE:

@@ -23,7 +23,7 @@ class PluginInfo(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Event(msgspec.Struct, frozen=True, array_like=True):
-    """A committed change. It holds names, and never a secret value.
+    """The record of a committed change. It contains names and paths, but never a secret value.
 
     `namespace` is the namespace's path, such as `a/b/`, or "" for root. `time` is in Unix seconds.
     """

@@ -1,6 +1,7 @@
 """This node's feed of events: it reads each event once for all subscriptions, and schedules their sending.
 
-Each subscription sends its events in time slices, which the feed schedules.
+Each subscription sends its events in time slices, which the feed schedules. A subscription's *position* is the ID of
+the last event that it has processed.
 """
 
 import asyncio
@@ -17,26 +18,26 @@ from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
 
 TICK_SECONDS: Final = 1.0
-"""How often every subscription gets a slice without new events, in which it checks its token."""
+"""The interval at which every subscription gets a time slice to recheck its token, even if there are no new events."""
 
 CACHED_EVENTS_MAX: Final = 1024
 _READ_BATCH_EVENTS: Final = 16
 
 
 class SubscriptionTerminated(Exception):
-    """This node cannot continue a subscription, but it or another node can resume it. The message gives the reason."""
+    """This node cannot continue a subscription. The client can resume it on any node. The message gives the reason."""
 
 
 @dataclass(slots=True)
 class CachedEvent:
-    """An event, with its WebSocket frame in each format that was sent: JSON under True, protobuf under False."""
+    """An event and its encoded WebSocket frames. `frames` is keyed by `is_json`: True for JSON, False for protobuf."""
 
     logged: LoggedEvent
     frames: dict[bool, bytes] = field(default_factory=dict)
 
 
 class EventFeed:
-    """Serves the core process's subscriptions while `run` runs. A subscription has a log position, and no queue."""
+    """Serves the core process's subscriptions while `run` runs. Each reads from its log position, without a queue."""
 
     def __init__(self, log: EventLog, get_cluster_id: Callable[[], str]) -> None:
         self.log = log
@@ -50,7 +51,7 @@ class EventFeed:
         self._next_event_by_position: OrderedDict[str, CachedEvent] = OrderedDict()
         self._waiters: set[asyncio.Future[float]] = set()
         self._idle_waiters: dict[asyncio.Future[float], TimeSliceRequest] = {}
-        """The waiters that had processed every event. The others are in `_slices`."""
+        """The waiting subscriptions that have caught up with the log. Those with pending events are in `_slices`."""
         self._slices = TimeSliceQueue()
         self._last_seen_position = ""
         self._wakeup = asyncio.Event()

@@ -1,4 +1,4 @@
-"""The event log: a ring of the latest events in the store, each written by the transaction that it describes.
+"""The event log: a ring buffer of the latest events in the store, each written by the transaction that it describes.
 
 Below `events/`, `head` holds the latest event's ID, and `ring/<slot>` the events. Without `head`, nothing is recorded.
 A *position* is the ID of the last event that a consumer has processed. It is valid on every node and site.
@@ -23,8 +23,8 @@ from strongroom_storage.transaction import Transaction
 
 PREFIX: Final = "events/"
 
-WINDOW_EVENTS: Final = 1 << 16
-"""Slots of the ring: two minutes of 500 writes per second, in about 25 MB."""
+RING_SLOTS: Final = 1 << 16
+"""The capacity of the ring buffer: two minutes of events at 500 writes per second, in about 25 MB."""
 
 _EVENTS_FORMAT: Final = 4
 """The storage format that events require. An older node that became active would write without recording events."""
@@ -68,10 +68,10 @@ class EventLog:
         with self.view.transaction() as tx:
             self.may_be_recording = True
             head = tx.get(_HEAD)
-            if head is None:  # an event without a type is the first position, and is never delivered
+            if head is None:  # a sentinel event without a type provides the first position, and is never delivered
                 _put_event(tx, Event(generate_event_id(0), self._now(), ""))
             else:
-                tx.put(_HEAD, head)  # the commit then waits for a concurrent start
+                tx.put(_HEAD, head)  # rewrite it, so that this commit waits for a concurrent `start_recording`
         await tx.commit()
 
     async def stop_recording(self) -> None:
@@ -102,7 +102,7 @@ class EventLog:
         tx = tx.at(self.view)
         head = tx.get(_HEAD)
         if head is None:
-            self.may_be_recording = bool(tx.unapplied(""))  # a stop that is still in flight may be rejected
+            self.may_be_recording = bool(tx.unapplied(""))  # an in-flight `stop_recording` may still fail
             return
         event_id = generate_event_id(parse_sequence(head.decode()) + 1)
         details = (dict(metadata), plugin, tuple(entity_ids), note)
@@ -154,4 +154,4 @@ def _put_event(tx: Transaction, event: Event) -> None:
 
 
 def _build_slot_key(sequence: int) -> str:
-    return f"{_RING}{sequence % WINDOW_EVENTS:04x}"
+    return f"{_RING}{sequence % RING_SLOTS:04x}"

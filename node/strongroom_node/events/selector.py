@@ -25,7 +25,7 @@ class EventSelector:
     def matches(self, event: Event) -> bool:
         """Return whether an event is selected."""
         source = event.type, event.namespace
-        if source != self._last_source:  # most events follow one of the same type and namespace
+        if source != self._last_source:  # consecutive events usually have the same type and namespace
             self._last_source = source
             self._is_last_source_selected = matches_any(event.type, self._types) and matches_any(
                 event.namespace.rstrip("/"), self._namespaces

@@ -39,7 +39,7 @@ class ScopedEventSender:
     async def send(
         self, event_type: str, metadata: Mapping[str, Any], *, entity_ids: Sequence[str] = (), note: str = ""
     ) -> None:
-        """Commit an event that belongs to no write. Raises BadRequest, or NotActive on a standby."""
+        """Commit an event in its own transaction. Raises BadRequest, or NotActive on a standby."""
         if self._log.is_recording:
             with self._log.view.transaction() as tx:
                 self._append(tx, event_type, metadata, entity_ids, note)

@@ -17,14 +17,16 @@ from strongroom_node.watch.protocol import LOCKED, STATE_UNREADABLE
 from strongroom_storage.errors import StorageError
 
 PING_TICKS: Final = 15
-"""Ticks between pings, which carry the position. Load balancers time out after about 30 s."""
+"""Feed ticks (1 s each) between WebSocket pings, which carry the position. Load balancers time out after about 30 s."""
 
 CLOSE_RETRY_LATER: Final = 1013
 CLOSE_ACCESS_DENIED: Final = 4403
 CLOSE_EVENTS_LOST: Final = 4410
 """The WebSocket close codes. The application-defined ones are 4000 plus the corresponding HTTP status."""
 
-LOST_MESSAGE: Final = "the events after this position are not available; subscribe again, then read the current state"
+EVENTS_LOST_MESSAGE: Final = (
+    "the events after this position are not available; subscribe again, then read the current state"
+)
 
 
 class SubscriberAccess(Protocol):
@@ -77,7 +79,7 @@ class Subscription:
                 )
                 yield await self._run_slice(slice_seconds)
         except EventsLost:
-            code, reason = CLOSE_EVENTS_LOST, LOST_MESSAGE
+            code, reason = CLOSE_EVENTS_LOST, EVENTS_LOST_MESSAGE
         except PermissionDenied:
             code, reason = (
                 CLOSE_ACCESS_DENIED,
@@ -96,7 +98,7 @@ class Subscription:
         self._cleanup.close()
 
     async def _run_slice(self, budget_seconds: float) -> bytes:
-        """Return the next frames, and advance the position only if all of them are returned."""
+        """Return the frames for one time slice. If this raises, the position does not advance."""
         position, tick = self._position, self._feed.tick_count
         frames: list[bytes] = []
         event: Event | None = None
@@ -109,7 +111,8 @@ class Subscription:
             while (cached := self._feed.get_next(position)) is not None:
                 event = cached.logged.event
                 if self._selector.matches(event):
-                    is_allowed = is_allowed or self._access.authorize()  # in each slice: no event follows a revocation
+                    # Authorize in every slice, so that no event is sent after the caller's access is revoked.
+                    is_allowed = is_allowed or self._access.authorize()
                     if is_allowed(event):
                         frames.append(self._get_frame(cached))
                 position = event.id
@@ -130,7 +133,7 @@ class Subscription:
         if frame is None:
             cluster_id = self._feed.get_cluster_id()
             frame = cached.frames[self._is_json] = encode_message_frame(
-                encode_json(cached.logged, cluster_id).decode() + "\n"  # Vault's CLI prints messages as they are
+                encode_json(cached.logged, cluster_id).decode() + "\n"  # Vault's CLI does not add a newline
                 if self._is_json
                 else encode_protobuf(cached.logged, cluster_id)
             )

@@ -22,7 +22,7 @@ class TimeSliceRequest(NamedTuple):
     position: str
     tenant: str
     previous_slice_seconds: float
-    """How long the previous slice really took. One event can overrun a slice, because the caller chooses the filter."""
+    """The measured duration of the previous slice. A caller's slow filter can overrun a slice on a single event."""
 
 
 class TimeSliceQueue:

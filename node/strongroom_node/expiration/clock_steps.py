@@ -1,7 +1,7 @@
 """Find due times that were computed by a clock that was ahead: before NTP stepped it back, or on another node.
 
 An index entry of scheduled work holds the time at which it was written. If that time is in the future, the clock was
-ahead. Earlier versions write empty entries, and ignore the value.
+ahead. Earlier releases write entries with an empty value, and ignore the value when reading.
 """
 
 import math

@@ -1,7 +1,8 @@
 """Intents in the lease store: a lease is computed and stored before its secret is created, and settled afterwards.
 
 An intent is a lease with `intent` set, stored under the future lease's key. It is therefore in the due index, and is
-revoked like any lease, including together with its token or its mount.
+revoked like any lease, also when its token is revoked or its mount is disabled. To *settle* an intent is to replace it
+with the final lease. A revocation first *claims* the intent, after which it can no longer be settled.
 """
 
 from collections.abc import Awaitable, Callable
@@ -24,7 +25,7 @@ from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-IN_STORE: Final = PendingCreation()
+NO_EXTERNAL_CREATION: Final = PendingCreation()
 """The creation parameters of a secret that lives in the store and is written together with its lease."""
 
 INTENT_LOST_MESSAGE: Final = "creating the credentials timed out, or they were revoked concurrently; retry the request"
@@ -57,7 +58,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expire_time = min(expire_time, expiry_limit)
         ttl = min(ttl, expiry_limit - now)
     path = request.path.rstrip("/")
-    is_guest = owner.namespace != request.resolved_namespace.token_home
+    is_guest = owner.namespace != request.resolved_namespace.token_namespace_id
     lease = Lease(
         id=generate_lease_id(path, now) + request.resolved_namespace.suffix,
         path=path,
@@ -105,20 +106,22 @@ class IntentStore:
         request: Request,
         secret: Secret,
         limits: TTLLimits,
-        require_live: Callable[[], object],
-        pending_creation: PendingCreation = IN_STORE,
+        require_live_mount: Callable[[], object],
+        pending_creation: PendingCreation = NO_EXTERNAL_CREATION,
         system: str = "",
         due_seconds: float = DUE_SECONDS,
     ) -> "LeaseIntent":
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
-        `require_live` raises if the mount is being disabled or moved. Raises PermissionDenied or BadRequest for a token
-        that cannot own a lease.
+        `require_live_mount` raises if the mount is being disabled or moved. An unsettled intent is revoked after
+        `due_seconds`. Raises PermissionDenied or BadRequest for a token that cannot own a lease.
         """
         lease, warnings = compute_lease(request, secret, limits, self._now())
         engine_view = self._scope.view("" if request.mount is None else request.mount.storage_prefix)
         lease = replace(lease, system=system)
-        return LeaseIntent(self, lease, pending_creation, secret, warnings, engine_view, require_live, due_seconds)
+        return LeaseIntent(
+            self, lease, pending_creation, secret, warnings, engine_view, require_live_mount, due_seconds
+        )
 
     def is_stored(self, lease_id: str) -> bool:
         """Return whether a lease or an intent with this ID exists."""
@@ -142,7 +145,7 @@ class LeaseIntent:
         secret: Secret,
         warnings: list[str],
         engine_view: StorageView,
-        require_live: Callable[[], object],
+        require_live_mount: Callable[[], object],
         due_seconds: float,
     ) -> None:
         """Create the intent without storing it. `write` callbacks get a transaction on `engine_view`."""
@@ -153,7 +156,7 @@ class LeaseIntent:
         self._secret = secret
         self._warnings = warnings
         self._engine_view = engine_view
-        self._require_live = require_live
+        self._require_live_mount = require_live_mount
         self._due_seconds = due_seconds
         self._intent_lease: Lease | None = None
 
@@ -218,8 +221,8 @@ class LeaseIntent:
 
     async def _store_lease(self, lease: Lease, write: Write | None) -> None:
         with self._index.view.transaction() as tx:
-            # Checked atomically with the write: disabling a mount revokes only the leases written before that.
-            self._require_live()
+            # Checked atomically with the write: disabling a mount revokes only the leases that already exist.
+            self._require_live_mount()
             if lease.token:
                 self._intents.tokens.require_existing(tx, lease.token)
             if self._intent_lease is not None and not self._is_intent_unchanged(tx):

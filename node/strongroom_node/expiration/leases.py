@@ -55,7 +55,7 @@ class LeaseStore:
     # --- reading
 
     def get(self, lease_id: str) -> Lease | None:
-        """Return a lease, or None if it is missing or only an intent. A token's lease gets the token's times."""
+        """Return a lease, or None if it is missing or only an intent. A token's lease uses the token's timestamps."""
         lease = self.get_stored(lease_id)
         if lease is None or not lease.is_token:
             return None if lease is None or lease.intent is not None else lease
@@ -158,7 +158,7 @@ class LeaseStore:
         """Revoke a lease now. An unknown lease counts as already revoked.
 
         `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
-        ClusterOnHold is raised even with `force`, which would abandon a secret without a revocation attempt.
+        ClusterOnHold is raised even with `force`, or the secret would be abandoned without a revocation attempt.
         """
         while (revocation := self.revoker.get_running_revocation(lease_id)) is not None:
             # A revocation is already running, and a secret must not be revoked twice concurrently.
@@ -169,7 +169,7 @@ class LeaseStore:
         if lease.is_token:
             await self._tokens.revoke(lease.token)
             return
-        if self.secrets.waits_for_activation(lease):
+        if self.secrets.is_blocked_by_hold(lease):
             raise ClusterOnHold
         error = (await self.revoker.revoke_batch([lease])).get(lease_id)
         if error is not None:
@@ -215,7 +215,7 @@ class LeaseStore:
     async def expire_all(self) -> None:
         """Revoke all tokens, and make all other leases due, even irrevocable ones.
 
-        Leases that have expired already keep their retry times, and so do intents.
+        Intents and leases that have already expired keep their due times, unless they are irrevocable.
         """
         after = ""
         while lease_ids := self._view.walk("id", after, PAGE_SIZE):

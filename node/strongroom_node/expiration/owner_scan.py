@@ -1,4 +1,4 @@
-"""Read a lease with its owner. Scans bypass the record cache, from which they would evict the tokens in use."""
+"""Read a lease with its owner. Scans bypass the record cache, so that they do not evict the tokens in use."""
 
 from collections.abc import Container
 

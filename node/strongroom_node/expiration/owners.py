@@ -1,6 +1,7 @@
 """Attribute leases to the applications that hold them, and total them. No I/O.
 
-The owner is derived from the lease's token, so there is no index to maintain, and leases of every release have one.
+The owner is derived from the lease's token, so there is no index to maintain, and older leases have an owner too.
+A token's *origin* is its entity ID, creation path, role and label.
 """
 
 import hashlib
@@ -17,7 +18,7 @@ UNKNOWN_ID: Final = "unknown"
 HOUR_SECONDS: Final = 3600.0
 
 GUEST_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
-"""The origin that is reported for a guest's token, in place of the result of `describe_origin`.
+"""The placeholder origin that is reported for a guest's token, which is a token of an ancestor namespace.
 
 A tenant must not learn an ancestor's roles or policies, whose names would also mean something else in its namespace.
 """
@@ -30,8 +31,8 @@ _ROLE_KEYS: Final = ("role_name", "role", "cert_name")
 class Owner(NamedTuple):
     """An application or user.
 
-    Without an entity or a role, `label` holds the token's display name and policies. Most such tokens are just named
-    `token`, and revoking one application must not revoke them all.
+    Without an entity or a role, `label` holds the token's display name and policies. The policies are included
+    because most such tokens are just named `token`, and revoking one application must not revoke them all.
     """
 
     entity_id: str = ""

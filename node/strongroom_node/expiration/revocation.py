@@ -1,4 +1,8 @@
-"""Revokes leased secrets through their engines, and deletes the leases."""
+"""Revokes leased secrets through their engines, and deletes the leases.
+
+A revocation first *claims* a lease: it records that revocation has started, so that an intent can no longer become a
+lease. A *held* lease is due, but waits in the store until its external system is reachable and has capacity.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -35,7 +39,7 @@ A node of the first release does not know about held leases, and may be active d
 """
 
 OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError, ClusterOnHold)
-"""The errors that mean an engine's system is unreachable, unresponsive or on hold. They are not failed attempts."""
+"""The errors that mean an engine's system is unreachable, unresponsive or on hold. They do not count as attempts."""
 
 T = TypeVar("T")
 Results = Mapping[str, Exception | None]
@@ -53,8 +57,8 @@ class SecretRevoker(Protocol):
     def is_on_hold(self) -> bool:
         """Return whether the cluster is on hold after a takeover."""
 
-    def waits_for_activation(self, lease: Lease) -> bool:
-        """Return whether the hold forbids revoking a lease."""
+    def is_blocked_by_hold(self, lease: Lease) -> bool:
+        """Return whether a lease may not be revoked because the cluster is on hold after a takeover."""
 
     async def revoke(self, lease: Lease) -> None:
         """Revoke one secret. If this raises, the lease stays."""
@@ -96,12 +100,13 @@ class LeaseRevoker:
         return claimed_leases
 
     async def revoke_batch(
-        self, leases: Iterable[Lease], *, unchanged_only: bool = False, has_waited: bool = False
+        self, leases: Iterable[Lease], *, unchanged_only: bool = False, skip_creation_wait: bool = False
     ) -> Results:
         """Revoke the secrets of leases of one mount and kind, and delete the leases that were revoked.
 
         Skips leases that are already being revoked and, with `unchanged_only`, those that changed after they were read.
-        `has_waited` means that the intents came from `claim_intents`. Raises StorageError if this node cannot continue.
+        Set `skip_creation_wait` if `claim_intents` has already waited for the intents.
+        Raises StorageError if this node cannot continue.
         """
         candidates = [lease for lease in leases if lease.id not in self._running]
         completion: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -109,7 +114,7 @@ class LeaseRevoker:
         try:
             old_leases: dict[str, Lease] = {}
             claimed_leases = await self._claim_leases(candidates, old_leases, unchanged_only=unchanged_only)
-            if not has_waited:
+            if not skip_creation_wait:
                 await self._wait_for_creation(claimed_leases)
             errors = await self._revoke_secrets(claimed_leases)
             await self.delete_revoked(
@@ -182,7 +187,7 @@ class LeaseRevoker:
 
     async def _revoke_secrets(self, leases: list[Lease]) -> list[Exception | None]:
         """Revoke the secrets through their engine, and return each one's error, or None on success."""
-        if leases and self._secrets.waits_for_activation(leases[0]):  # a restored snapshot is on hold
+        if leases and self._secrets.is_blocked_by_hold(leases[0]):  # a restored snapshot is on hold
             return [ClusterOnHold()] * len(leases)
         if len(leases) > 1:
             try:
@@ -251,7 +256,7 @@ class LeaseRevoker:
         await self.apply_paced(list(errors), record_failure)
 
     async def mark_held(self, leases: Iterable[Lease]) -> None:
-        """Mark leases as held until their system has capacity. This costs one write per lease and hour."""
+        """Mark leases as held until their system has capacity. This costs one write per lease per hour."""
         now = self._now()
         held_leases = list(leases)
 

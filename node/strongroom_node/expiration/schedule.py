@@ -76,7 +76,7 @@ class SystemQueue(Reachability):
         return 1 if self.is_probe_due(now) else 0
 
     def take_batch(self, now: float) -> list[Lease]:
-        """Dequeue the next batch: leases of one kind. Intents get their own batch, because only they must wait."""
+        """Dequeue the next batch: leases of one kind. Intents are batched apart, because they may need a delay."""
         batch: list[Lease] = []
         for lease in self.queued.values():
             if len(batch) == self.get_batch_size(now):

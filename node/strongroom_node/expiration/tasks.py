@@ -60,7 +60,7 @@ def build_task_key(accessor: str, kind: str, name: str) -> str:
 
 
 class TaskStore:
-    """The task store. Writes join the caller's transaction, whatever its view."""
+    """The task store. Writes join the caller's transaction, which may be on any storage view."""
 
     def __init__(self, index: LeaseIndex, now: Callable[[], float]) -> None:
         self._index = index
@@ -124,7 +124,7 @@ class TaskRunner:
         return self._now() + remaining_seconds if remaining_seconds > 0 else 0.0
 
     def find_next_due(self, tx: Transaction) -> float:
-        """Return when the first task may start, as the transaction sees it; infinity if there is none."""
+        """Return when the first task may start, including uncommitted writes; infinity if there is none."""
         first_keys = tx.at(self._tasks.view).walk("when", limit=1)
         earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_failover_delay_end()
         return max(earliest_start, parse_due_key(first_keys[0])[0]) if first_keys else math.inf
@@ -140,7 +140,7 @@ class TaskRunner:
             return delay_end
         with self._tasks.view.transaction() as tx:
             has_unapplied = bool(tx.unapplied("when"))
-        next_due_time = await self._start_applied_tasks()
+        next_due_time = await self._start_committed_due_tasks()
         return self._now() if has_unapplied else next_due_time  # no notification follows when that commit is applied
 
     async def _correct_due_times(self) -> None:
@@ -157,7 +157,7 @@ class TaskRunner:
         if count:
             _log.warning("tasks rescheduled after a backward clock step or clock skew", count=count)
 
-    async def _start_applied_tasks(self) -> float | None:
+    async def _start_committed_due_tasks(self) -> float | None:
         after = ""
         while entries := self._tasks.view.walk("when", after, PAGE_SIZE):
             rescheduled: dict[str, Task | None] = {}

@@ -10,13 +10,13 @@ from typing import Final
 import structlog
 
 from strongroom_node.expiration.leases import LeaseStore
+from strongroom_node.expiration.revocation_queues import RevocationQueues
 from strongroom_node.expiration.schedule import plan_revocations
-from strongroom_node.expiration.systems import RevocationQueues
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS, TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy
 from strongroom_node.lease_index.index import DueEntry, LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
-from strongroom_node.tokens.record import build_due_name
+from strongroom_node.tokens.record import build_expiration_index_name
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
@@ -79,7 +79,7 @@ class ExpirationWorker:
                     self._earliest_due = float("inf")
                 try:
                     if not has_retried_irrevocable:
-                        # The first release never retried irrevocable leases, which outages often caused.
+                        # In the first release, outages often made leases irrevocable, and those were never retried.
                         await self._index.retry_irrevocable_leases(lambda lease: not lease.due, self._now())
                         has_retried_irrevocable = True
                     next_due_time = await self.scan_due()
@@ -96,7 +96,7 @@ class ExpirationWorker:
     async def run_until_idle(self, *, with_tasks: bool = True) -> None:
         """Process what is due, and return when no revocation, task or tidy is running. Raises StorageError.
 
-        Namespaces other than root use this instead of `run`, and are closed in between.
+        Namespaces other than root use this instead of `run`, and are closed between calls.
         """
         is_busy, scan_count = True, 0
         try:
@@ -113,7 +113,7 @@ class ExpirationWorker:
             await self.stop()
 
     def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
-        """Return when the worker has work next, as the transaction sees it; infinity for never."""
+        """Return the next due time of any work, including uncommitted writes; infinity for never."""
         first_keys = tx.at(self._index.view).walk("due", limit=1)
         has_held_leases = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk("held", limit=1)
         return min(
@@ -146,8 +146,8 @@ class ExpirationWorker:
         while True:
             first_due_key, next_due_time = await self._process_due_entries()
             if not first_due_key or first_due_key == previous_key:
-                break  # a repeated entry could not even be rescheduled
-            previous_key = first_due_key  # the leases of the revoked tokens are now due
+                break  # no token is due, or the same entry is still due because it could not be rescheduled
+            previous_key = first_due_key  # scan again: the leases of the revoked tokens are now due
         self.revocation_queues.start_workers(include_held=not self._leases.secrets.is_on_hold())
         times = (
             next_due_time,
@@ -181,7 +181,11 @@ class ExpirationWorker:
             except DECODE_ERRORS:
                 corrupt_entries.append(due_entry)
                 continue
-            if entry is None or not entry.due or build_due_key(entry.due, build_due_name(entry)) != due_entry.key:
+            if (
+                entry is None
+                or not entry.due
+                or build_due_key(entry.due, build_expiration_index_name(entry)) != due_entry.key
+            ):
                 stale_entries.append(due_entry)
             elif entry.revoked == "spare":  # an interrupted `revoke-orphan`, which keeps the children
                 await self._tokens.revoke_orphan(due_entry.token)
@@ -214,7 +218,7 @@ class ExpirationWorker:
                 continue
             if lease is None or not lease.due or build_due_key(lease.due, lease.id) != due_entry.key:
                 stale_entries.append(due_entry)
-            elif self._leases.secrets.waits_for_activation(lease) or not (
+            elif self._leases.secrets.is_blocked_by_hold(lease) or not (
                 self.revocation_queues.try_enqueue(lease) or await self.revocation_queues.enqueue_with_wait(lease)
             ):
                 held_leases.append(lease)

@@ -27,11 +27,11 @@ QUEUE_TIMEOUT_SECONDS: Final = 10.0
 """How long a call may be queued. With the call itself, this is well within a client's usual timeout of 60 s."""
 
 INLINE_HASH_BYTES_MAX: Final = 64 << 10
-"""The most data that is hashed on the event loop, which takes less time than switching to a thread."""
+"""The maximum input size to hash on the event loop. Up to this size, hashing is faster than switching to a thread."""
 
 
 class KeyBackend:
-    """The client of one version of a configuration. Each method takes the stored values of a key."""
+    """The client for one revision of an HSM or KMS configuration. `values` are the stored settings of a key."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class KeyBackend:
     async def sign(
         self, values: dict[str, Any], public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme
     ) -> bytes:
-        """Return a signature that `public_key` has verified. Raises ExternalKeyReplaced."""
+        """Sign the data, and verify the signature with `public_key`. Raises ExternalKeyReplaced."""
         if len(data) <= INLINE_HASH_BYTES_MAX:
             signing_input = build_signing_input(public_key, data, scheme)
         else:

@@ -61,7 +61,7 @@ class Provider:
     create_client: Callable[[Settings, ProviderContext], KeyClient]
     """Creates a client without calling the HSM. It runs in a thread. Raises BadRequest for invalid settings."""
     concurrent_calls_max: int = 32
-    """Concurrent calls per configuration and process. At 20 ms a call, 32 exceed the default quota of every cloud."""
+    """Concurrent calls per configuration and process. At 20 ms each, 32 already exceed every cloud's default quota."""
 
 
 def parse_settings(fields: Mapping[str, Field], values: dict[str, Any]) -> Settings:

@@ -70,7 +70,7 @@ class ExternalKeyService:
                     raise SystemRejected(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
             from strongroom_node.external_keys.backend import KeyBackend  # noqa: PLC0415 -- loaded by now
 
-            # Concurrent callers must share one backend and its call limit. A surplus client has no connection yet.
+            # Concurrent callers must share one backend and its call limit. A duplicate client has not connected yet.
             if name not in self._backends or self._backends[name][0] != version:
                 self.close_backend(name)
                 get_connection = partial(self._get_connection, PREFIX + name)

@@ -56,7 +56,7 @@ def build_signing_input(public_key: ExternalPublicKey, data: bytes, scheme: Sign
 
 
 def verify_signature(signing_input: SigningInput, signature: bytes) -> None:
-    """Raise InvalidSignature unless the signature is the pinned key's, in exactly the requested scheme."""
+    """Raise InvalidSignature unless the signature verifies with the expected public key and the requested scheme."""
     key = signing_input.public_key
     algorithm = signing_input.hash
     salt_bytes = signing_input.pss_salt_bytes

@@ -18,9 +18,9 @@ from strongroom_node.gotemplate.values import (
     Struct,
     convert_number,
     from_bytes,
+    get_type_name,
     is_integer,
     is_invalid_byte,
-    name_type,
     to_bytes,
 )
 
@@ -43,7 +43,7 @@ def _negate(value: Any) -> bool:
 
 def _call(function: Any, *_arguments: Any) -> Any:
     """Fail as Go does for a non-function. In this implementation, no value is a function."""
-    raise FunctionError("call of nil" if function is None else f"non-function of type {name_type(function)}")
+    raise FunctionError("call of nil" if function is None else f"non-function of type {get_type_name(function)}")
 
 
 @shallow
@@ -56,14 +56,16 @@ def _measure_length(value: Any) -> int:
         return 0
     if value is None or isinstance(value, NilPointer):
         raise FunctionError("len of nil pointer")
-    raise FunctionError(f"len of type {name_type(value).removeprefix('*')}")
+    raise FunctionError(f"len of type {get_type_name(value).removeprefix('*')}")
 
 
 def _check_index(index: Any, length: int) -> int:
     if isinstance(index, Number):
         index = convert_number(index)
     if not is_integer(index):
-        raise FunctionError(f"cannot index slice/array with {'nil' if index is None else f'type {name_type(index)}'}")
+        raise FunctionError(
+            f"cannot index slice/array with {'nil' if index is None else f'type {get_type_name(index)}'}"
+        )
     position: int = index
     if not 0 <= position <= length:
         raise FunctionError("index out of range: {}", position)
@@ -73,9 +75,9 @@ def _check_index(index: Any, length: int) -> int:
 def _index_map(mapping: dict[Any, Any], key: Any) -> Any:
     if isinstance(mapping, AnyMap):
         if isinstance(key, (list, dict)):
-            raise FunctionError(f"runtime error: hash of unhashable type {name_type(key)}")
+            raise FunctionError(f"runtime error: hash of unhashable type {get_type_name(key)}")
     elif not isinstance(key, str):
-        problem = "is nil; should be of type" if key is None else f"has type {name_type(key)}; should be"
+        problem = "is nil; should be of type" if key is None else f"has type {get_type_name(key)}; should be"
         raise FunctionError(f"value {problem} string")
     return mapping.get(key, "" if isinstance(mapping, StringMap) else None)
 
@@ -96,7 +98,7 @@ def _index(value: Any, *keys: Any) -> Any:
         elif value is None or isinstance(value, NilPointer):
             raise FunctionError("index of nil pointer")
         else:
-            raise FunctionError(f"can't index item of type {name_type(value).removeprefix('*')}")
+            raise FunctionError(f"can't index item of type {get_type_name(value).removeprefix('*')}")
     return value
 
 
@@ -106,7 +108,7 @@ def _slice(value: Any, *indexes: Any) -> Any:
     if len(indexes) > 3:
         raise FunctionError(f"too many slice indexes: {len(indexes)}")
     if not isinstance(value, (str, list)):
-        raise FunctionError(f"can't slice item of type {name_type(value).removeprefix('*')}")
+        raise FunctionError(f"can't slice item of type {get_type_name(value).removeprefix('*')}")
     if isinstance(value, str) and len(indexes) == 3:
         raise FunctionError("cannot 3-index slice a string")
     items = to_bytes(value) if isinstance(value, str) else value
@@ -119,7 +121,7 @@ def _slice(value: Any, *indexes: Any) -> Any:
 
 
 def _classify(value: object) -> type | None:
-    """Return the kind of a value for comparisons, or None if it is not a basic one."""
+    """Return the kind of a value for comparisons, or None if the value is not of a basic type."""
     return next((kind for kind in (str, bool, int, float, complex) if isinstance(value, kind)), None)
 
 
@@ -134,7 +136,7 @@ def _make_comparable(left: Any, right: Any) -> tuple[Any, Any]:
         return convert_number(left), right
     if isinstance(right, Number) and left_kind in {int, float}:
         return left, convert_number(right)
-    raise FunctionError(f"incompatible types for comparison: {name_type(left)} and {name_type(right)}")
+    raise FunctionError(f"incompatible types for comparison: {get_type_name(left)} and {get_type_name(right)}")
 
 
 def _is_equal(left: Any, right: Any) -> bool:
@@ -142,11 +144,11 @@ def _is_equal(left: Any, right: Any) -> bool:
         return all(value is None or isinstance(value, Nil) for value in (left, right))
     left, right = _make_comparable(left, right)
     if isinstance(left, list) != isinstance(right, list) or isinstance(left, dict) != isinstance(right, dict):
-        raise FunctionError(f"non-comparable types {name_type(left)} and {name_type(right)}")
+        raise FunctionError(f"non-comparable types {get_type_name(left)} and {get_type_name(right)}")
     if isinstance(left, Nil) or isinstance(right, Nil):
         return isinstance(left, Nil) and isinstance(right, Nil)
     if isinstance(left, (list, dict)):
-        raise FunctionError(f"non-comparable type {name_type(right)}")
+        raise FunctionError(f"non-comparable type {get_type_name(right)}")
     return bool(left == right)
 
 

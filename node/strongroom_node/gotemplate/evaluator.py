@@ -34,8 +34,8 @@ from strongroom_node.gotemplate.values import (
     Struct,
     find_method,
     from_bytes,
+    get_type_name,
     is_integer,
-    name_type,
     sort_items,
     to_bytes,
 )
@@ -174,7 +174,7 @@ class Evaluator:
         if isinstance(value, Channel):
             raise FunctionError(f"can't print {action} of type {value.go_type}")
         if not isinstance(value, str):
-            self._budget.spend_on(value)
+            self._budget.spend_for_size(value)
         self._write(format_printable(value))
 
     def _run_block(self, block: Block, dot: Any) -> str:
@@ -294,7 +294,7 @@ class Evaluator:
             if has_arguments:
                 raise FunctionError(f"{name} has arguments but cannot be invoked as function")
             return value.fields[name]
-        go_type = name_type(value) if value is receiver else ANY
+        go_type = get_type_name(value) if value is receiver else ANY
         if value is None or isinstance(value, NilPointer):
             raise FunctionError(f"nil pointer evaluating {go_type}.{name}")
         raise FunctionError(f"can't evaluate field {name} in type {go_type}")
@@ -347,12 +347,12 @@ class Evaluator:
             raise
 
     def _call_metered(self, function: Function, arguments: list[Any]) -> Any:
-        """Call a function, and charge the budget for its result and its arguments, which bounds its recursion."""
-        self._budget.spend_on(arguments)
+        """Call a function, and charge the budget for its arguments and result. This also limits their nesting depth."""
+        self._budget.spend_for_size(arguments)
         result = function(*arguments)
         if isinstance(result, str):
             check_size(len(result))
             self._budget.spend(len(result) // BYTES_PER_STEP)
         elif isinstance(result, (list, dict)):
-            self._budget.spend_on(result)
+            self._budget.spend_for_size(result)
         return result

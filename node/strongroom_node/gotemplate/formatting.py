@@ -13,8 +13,8 @@ from strongroom_node.gotemplate.values import (
     Struct,
     Unsigned,
     find_method,
+    get_type_name,
     is_integer,
-    name_type,
     sort_items,
     to_bytes,
 )
@@ -169,12 +169,12 @@ class _Printer:
 
 
 def _format_typed(value: object, spec: _Spec) -> str:
-    return "<nil>" if value is None else f"{name_type(value)}={_format(value, spec._replace(verb='v'), 0)}"
+    return "<nil>" if value is None else f"{get_type_name(value)}={_format(value, spec._replace(verb='v'), 0)}"
 
 
 def _format(value: Any, spec: _Spec, depth: int) -> str:
     if spec.verb == "T":
-        return spec.pad(name_type(value))
+        return spec.pad(get_type_name(value))
     text: str | None
     if value is None:
         text = _format_nil(spec, depth)
@@ -261,7 +261,7 @@ def _format_collection(value: list[Any] | dict[Any, Any], spec: _Spec, depth: in
     else:
         parts = (_format(item, spec, depth + 1) for item in value)
     if spec.is_go_syntax:
-        return name_type(value) + ("(nil)" if isinstance(value, Nil) else "{" + _join(parts, ", ") + "}")
+        return get_type_name(value) + ("(nil)" if isinstance(value, Nil) else "{" + _join(parts, ", ") + "}")
     return f"{'map' if isinstance(value, dict) else ''}[{_join(parts, ' ')}]"
 
 
@@ -277,5 +277,5 @@ def _format_other(value: object, spec: _Spec, depth: int) -> str | None:
         prefix = value.go_type.replace("*", "&") if spec.is_go_syntax else "&" * (value.go_type[0] == "*")
         return prefix + "{" + _join(parts, ", " if spec.is_go_syntax else " ") + "}"
     if spec.is_go_syntax:
-        return f"({name_type(value)})({'nil' if isinstance(value, NilPointer) else _ADDRESS})"
+        return f"({get_type_name(value)})({'nil' if isinstance(value, NilPointer) else _ADDRESS})"
     return spec.pad("<nil>" if isinstance(value, NilPointer) else _ADDRESS) if spec.verb == "v" else None

@@ -10,10 +10,10 @@ from strongroom_node.gotemplate.values import Struct
 
 TEMPLATE_BYTES_MAX: Final = 1 << 20
 OUTPUT_BYTES_MAX: Final = 16 << 20
-"""The limit of the output, and of each intermediate value."""
+"""The maximum size of the output, and of each intermediate value."""
 
 DEPTH_MAX: Final = 100
-"""Maximum nesting of blocks, parentheses and template calls together, and separately of data.
+"""Maximum combined nesting of blocks, parentheses and template calls. Also the maximum nesting depth of a value.
 
 It keeps Python's stack below 1,000 frames.
 """
@@ -51,7 +51,7 @@ class Budget:
         if steps > self._steps_left:
             self.spend(steps)
 
-    def spend_on(self, value: object) -> None:
+    def spend_for_size(self, value: object) -> None:
         """Deduct the cost of reading a whole value. Raises FunctionError if it is too large, too deep or cyclic."""
         self.spend(estimate_size(value) // BYTES_PER_STEP)
 
@@ -62,7 +62,7 @@ def check_size(size_bytes: int) -> None:
         raise FunctionError(f"a value is larger than {OUTPUT_BYTES_MAX >> 20} MiB")
 
 
-def check_items(count: int) -> None:
+def check_item_count(count: int) -> None:
     """Raise FunctionError if a list of this many items is too large."""
     check_size(count * _ITEM_BYTES)
 
@@ -71,7 +71,7 @@ def replace_matches(pattern: re.Pattern[str], replace: Callable[[re.Match[str]],
     """Do what `pattern.sub` does, but raise FunctionError as soon as the result is too large."""
     result, offset = StringIO(newline=""), 0
     for count, match in enumerate(pattern.finditer(text)):
-        check_items(count)
+        check_item_count(count)
         result.write(text[offset : match.start()] + replace(match))
         check_size(result.tell())
         offset = match.end()
@@ -95,7 +95,7 @@ def estimate_size(value: object) -> int:
                 children += item.values()
             elif isinstance(item, Struct):
                 children += item.fields.values()
-            check_items(len(children))
+            check_item_count(len(children))
         size += len(children) * (_ITEM_BYTES + 2 * depth)  # indented formats add two spaces for each level
         check_size(size)
         if not children:

@@ -100,11 +100,11 @@ def split_digits(number: float) -> tuple[str, int]:
     return digits.rstrip("0"), int(exponent or 0) + len(digits) - len(fraction) - 1
 
 
-def format_float(number: float, exponents: range = range(-4, 6)) -> str:
+def format_float(number: float, fixed_point_exponents: range = range(-4, 6)) -> str:
     """Format a finite float with its shortest digits, in scientific notation unless its exponent is in the range."""
     digits, exponent = split_digits(number)
     sign = "-" if math.copysign(1, number) < 0 else ""
-    if exponent not in exponents:
+    if exponent not in fixed_point_exponents:
         return f"{sign}{digits[0]}.{digits[1:]}".rstrip(".") + f"e{exponent:+03d}"
     if exponent < 0:
         return f"{sign}0.{'0' * (-exponent - 1)}{digits}"

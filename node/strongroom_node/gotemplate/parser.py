@@ -49,7 +49,7 @@ def _is_blank(body: Body) -> bool:
     return all(isinstance(node, Text) and node.text.isspace() for node in body)
 
 
-def _is_closing(node: Statement) -> bool:
+def _is_else_or_end(node: Statement) -> bool:
     return isinstance(node, Jump) and node.keyword in {"else", "end"}
 
 
@@ -70,7 +70,7 @@ class _Parser:
         self._lookahead = next(self._tokens, self._token)
         self._templates: dict[str, Body] = {}
         self._variables = {"$"}
-        self._new_variables: list[str] = []
+        self._declaration_stack: list[str] = []
         self._is_in_range = False
         self._depth = 0
         self._action_offset = 0
@@ -84,7 +84,7 @@ class _Parser:
                 name = self._parse_name("define clause")
                 self._expect_close("define clause")
                 self._parse_definition(name, "define clause")
-            elif _is_closing(node := self._parse_statement()):
+            elif _is_else_or_end(node := self._parse_statement()):
                 raise self._build_error(f"unexpected {node}", node.offset)
             else:
                 body.append(node)
@@ -133,21 +133,21 @@ class _Parser:
 
     def _parse_definition(self, name: str, context: str) -> None:
         """Parse the body of a `define` or `block`, in which outer variables and an outer `range` are out of scope."""
-        outer_state = self._variables, self._new_variables, self._is_in_range
-        self._variables, self._new_variables, self._is_in_range = {"$"}, [], False
+        outer_state = self._variables, self._declaration_stack, self._is_in_range
+        self._variables, self._declaration_stack, self._is_in_range = {"$"}, [], False
         with self._nest():
             body, closing = self._parse_body()
         if closing.keyword != "end":
             raise self._build_error(f"unexpected {closing} in {context}", closing.offset)
         self._define(name, body, closing.offset)
-        self._variables, self._new_variables, self._is_in_range = outer_state
+        self._variables, self._declaration_stack, self._is_in_range = outer_state
 
     def _parse_body(self) -> tuple[Body, Jump]:
         """Parse statements, and return them with the `else` or `end` after them."""
         body: list[Statement] = []
         while self._token.kind is not Kind.EOF:
             node = self._parse_statement()
-            if isinstance(node, Jump) and _is_closing(node):
+            if isinstance(node, Jump) and _is_else_or_end(node):
                 return tuple(body), node
             body.append(node)
         raise self._build_error("unexpected EOF", self._token.offset)
@@ -172,14 +172,14 @@ class _Parser:
         jump = Jump(token.offset, token.text)
         if token.text == "else" and self._is_at("if", "with"):
             return jump
-        self._expect_close(token.text if _is_closing(jump) else str(jump))
-        if not (_is_closing(jump) or self._is_in_range):
+        self._expect_close(token.text if _is_else_or_end(jump) else str(jump))
+        if not (_is_else_or_end(jump) or self._is_in_range):
             raise self._build_error(f"{jump} outside {{{{range}}}}", token.offset)
         return jump
 
     def _parse_block(self) -> Block:
         keyword = self._advance().text
-        variable_count, was_in_range = len(self._new_variables), self._is_in_range
+        variable_count, was_in_range = len(self._declaration_stack), self._is_in_range
         pipeline = self._parse_pipeline(keyword)
         else_body: Body = ()
         with self._nest():
@@ -192,8 +192,8 @@ class _Parser:
                 else_body, closing = self._parse_body()
                 if closing.keyword != "end":
                     raise self._build_error(f"expected end; found {closing}", closing.offset)
-        self._variables.difference_update(self._new_variables[variable_count:])
-        del self._new_variables[variable_count:]
+        self._variables.difference_update(self._declaration_stack[variable_count:])
+        del self._declaration_stack[variable_count:]
         return Block(pipeline.offset, keyword, pipeline, body, else_body)
 
     def _parse_template_call(self) -> TemplateCall:
@@ -237,7 +237,7 @@ class _Parser:
             names.append(self._advance().text)
             if names[-1] not in self._variables:
                 self._variables.add(names[-1])
-                self._new_variables.append(names[-1])
+                self._declaration_stack.append(names[-1])
             operator = self._advance()
             if operator.text != ",":
                 return tuple(names), operator.text == "="

@@ -19,7 +19,7 @@ from strongroom_node.gotemplate.values import (
     NilStringList,
     Number,
     convert_number,
-    name_type,
+    get_type_name,
 )
 
 Function = Callable[..., Any]
@@ -89,7 +89,7 @@ def convert_literal(literal: Literal, go_type: str) -> object:
     is_overflow = isinstance(value, int) and not INT_MIN <= value <= INT_MAX
     if go_type == ANY and is_overflow:
         raise FunctionError(f"{literal} overflows int")
-    if go_type in {ANY, name_type(value)} and not is_overflow:
+    if go_type in {ANY, get_type_name(value)} and not is_overflow:
         return value
     if go_type in _NIL_VALUES:
         raise FunctionError(f"can't handle {literal} for arg of type {go_type}")
@@ -105,7 +105,7 @@ def convert_argument(value: Any, go_type: str) -> object:
         if go_type not in _NIL_VALUES:
             raise FunctionError(f"invalid value; expected {go_type}")
         return _NIL_VALUES[go_type]()
-    if go_type in (ANY, name_type(value)):
+    if go_type in (ANY, get_type_name(value)):
         return value
     if isinstance(value, Number):
         if go_type == "string":
@@ -114,4 +114,4 @@ def convert_argument(value: Any, go_type: str) -> object:
             return int(number)
     if go_type == _STRING_LIST and isinstance(value, list) and all(isinstance(item, str) for item in value):
         return value
-    raise FunctionError(f"wrong type for value; expected {go_type}; got {name_type(value)}")
+    raise FunctionError(f"wrong type for value; expected {go_type}; got {get_type_name(value)}")

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.limits import replace_matches
-from strongroom_node.gotemplate.values import Int64, Struct, name_type
+from strongroom_node.gotemplate.values import Int64, Struct, get_type_name
 
 RFC3339: Final = "2006-01-02T15:04:05Z07:00"
 RFC3339_NANO: Final = "2006-01-02T15:04:05.999999999Z07:00"
@@ -95,7 +95,7 @@ class Time(Struct):
 def require_time(value: Any) -> Time:
     """Return an argument that must be a time. Raises FunctionError."""
     if not isinstance(value, Time):
-        raise FunctionError(f"wrong type for value; expected time.Time; got {name_type(value)}")
+        raise FunctionError(f"wrong type for value; expected time.Time; got {get_type_name(value)}")
     return value
 
 

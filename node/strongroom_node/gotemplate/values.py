@@ -159,13 +159,13 @@ _TYPE_NAMES: Final[dict[type, str]] = {
 }
 
 
-def name_type(value: Any) -> str:
+def get_type_name(value: Any) -> str:
     """Return the name of a value's Go type, as `%T` prints it."""
     return _TYPE_NAMES.get(type(value)) or str(value.go_type)
 
 
 def find_method(value: object, name: str) -> Callable[..., Any] | None:
-    """Return a value's method of this Go name, if it has one."""
+    """Return the value's method with this Go name, or None."""
     return value.methods.get(name) if isinstance(value, (Struct, Number)) else None
 
 
@@ -206,6 +206,6 @@ def sort_items(mapping: Mapping[Any, Any]) -> list[tuple[Any, Any]]:
 
     def rank(item: tuple[Any, Any]) -> tuple[str, Any]:
         key = item[0]
-        return ("", 0) if key is None else (name_type(key), to_bytes(key) if isinstance(key, str) else key)
+        return ("", 0) if key is None else (get_type_name(key), to_bytes(key) if isinstance(key, str) else key)
 
     return sorted(mapping.items(), key=rank)

@@ -1,4 +1,4 @@
-"""Start the active node's duties when this node gains leadership, and stop them when it loses leadership."""
+"""Start the duties (background work of the active node) when this node gains leadership; stop them when it loses it."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

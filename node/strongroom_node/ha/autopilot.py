@@ -124,7 +124,7 @@ class Autopilot:
     def _format_server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
         record = self._roster.find(peer.node_id)
         status = "leader" if peer.is_leader else "voter" if peer.is_voter else "non-voter"
-        since = self._now() - (self._monotonic() - health.changed_at)
+        stable_since = self._now() - (self._monotonic() - health.changed_at)
         is_alive = peer.silence_seconds <= self.config().last_contact_seconds_max
         return {
             "id": peer.node_id,
@@ -136,7 +136,7 @@ class Autopilot:
             "last_term": self._log.core.raft.term,
             "last_index": peer.last_index,
             "healthy": health.is_healthy,
-            "stable_since": format_micros(micros(since)),
+            "stable_since": format_micros(micros(stable_since)),
             "status": status,
             "meta": None,
             "version": record.version,

@@ -29,11 +29,11 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("core.ha")
 
 ECHO_INTERVAL_SECONDS: Final = 2.0
-"""Interval at which a standby sends its record to the active node, and every node checks its certificate."""
+"""Interval at which a standby sends an echo (its record) to the active node, and every node checks its certificate."""
 
 REMOVED_MESSAGE: Final = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
 REMOVAL_GRACE_SECONDS: Final = 0.5
-"""How long a node that its Raft configuration does not list waits for a newer configuration before it seals."""
+"""How long a node that is missing from its Raft configuration waits for a newer configuration before it seals."""
 
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-voter node to apply its journal and become active."""
@@ -43,14 +43,14 @@ KINDS_FOR_ALL_MEMBERS: Final = ROOT_KEY_KINDS | {ADDRESS_QUERY[KIND]}
 """The message kinds that every member handles, whether or not it is active."""
 
 CEREMONY: Final = {KIND: "ceremony"}
-"""The message kind for ceremony steps in the first release. Later versions forward them as ordinary requests."""
+"""The first release's message kind for rekey and generate-root steps. Later versions send ordinary requests."""
 
 
 class ClusterEvents(Protocol):
     """The callbacks through which the cluster reports events that affect this node."""
 
     def on_unable_to_serve(self) -> None:
-        """Seal the node, because it was removed or cannot follow a key change. Called once."""
+        """Seal the node, because it was removed from its cluster. Called once."""
         ...
 
     def on_keys_unavailable(self) -> None:
@@ -72,7 +72,7 @@ class RaftCluster(ClusterComponents):
         hooks: CoreHooks,
         *,
         events: ClusterEvents,
-        autopilot_seconds: float,
+        autopilot_interval_seconds: float,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         super().__init__(store, node_info, hooks, self._forward, monotonic)
@@ -89,7 +89,7 @@ class RaftCluster(ClusterComponents):
             store.barrier, store.log, self.membership, self.ca_store, self.roster, seal_info, monotonic
         )
         self.autopilot = Autopilot(
-            store.barrier, store.log, self.membership, self.roster, now, monotonic, autopilot_seconds
+            store.barrier, store.log, self.membership, self.roster, now, monotonic, autopilot_interval_seconds
         )
         self.restorer = SnapshotRestorer(
             store, RaftRestoreTarget(store), self.membership, seal_info, self.get_active_address
@@ -186,16 +186,16 @@ class RaftCluster(ClusterComponents):
         """Store the record that a node reports, and update the configuration if its cluster address changed."""
         address = record.cluster_address.rpartition("://")[2]  # older nodes send the scheme as configured
         member_address = self.log.members.addresses.get(node_id, address)
-        is_moved = address not in {"", member_address}
+        has_address_changed = address not in {"", member_address}
         if (
-            is_moved
+            has_address_changed
             and node_id != self.node_info.node_id
             and not await has_left_address(self.store.peer_connections, node_id, member_address, record)
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
         members = self.log.members.addresses
-        if is_moved and (
+        if has_address_changed and (
             other := await find_member_at(
                 self.store.peer_connections, self.node_info.node_id, node_id, address, members
             )
@@ -208,7 +208,7 @@ class RaftCluster(ClusterComponents):
             )
             return
         await self.roster.store_record(node_id, record)
-        if is_moved:
+        if has_address_changed:
             await self.membership.change(lambda current: current.with_learner(node_id, address))
             _log.info("member address updated", node_id=node_id, address=address)
 

@@ -38,7 +38,7 @@ class StoredCA(Struct, frozen=True):
     is_signing: bool = field(name="signs", default=False)
 
     @property
-    def name(self) -> str:
+    def fingerprint(self) -> str:
         """Return the fingerprint by which members refer to this CA."""
         return sha256(self.certificate).hexdigest()[:32]
 
@@ -73,11 +73,11 @@ def append_ca(cas: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[Sto
 def advance_rotation(cas: tuple[StoredCA, ...], members: Collection[NodeRecord], now: float) -> tuple[StoredCA, ...]:
     """Return the CAs after the next rotation step, or unchanged unless all `members` have reported being ready."""
     latest, signing_ca = cas[-1], find_signing_ca(cas)
-    if signing_ca is not cas[0] and all(member.issuing_ca == signing_ca.name for member in members):
+    if signing_ca is not cas[0] and all(member.issuing_ca == signing_ca.fingerprint for member in members):
         return cas[cas.index(signing_ca) :]
     is_past_trust_delay = now - latest.created_at >= TRUST_DELAY_SECONDS
     if not latest.is_signing and all(
-        member.trusted_ca == latest.name or (is_past_trust_delay and not member.trusted_ca) for member in members
+        member.trusted_ca == latest.fingerprint or (is_past_trust_delay and not member.trusted_ca) for member in members
     ):
         return (*cas[:-1], replace(latest, is_signing=True))
     return cas
@@ -115,7 +115,7 @@ class ClusterCAStore:
         cas = self.all
         if not cas:
             return record
-        return replace(record, trusted_ca=cas[-1].name, issuing_ca=find_signing_ca(cas).name)
+        return replace(record, trusted_ca=cas[-1].fingerprint, issuing_ca=find_signing_ca(cas).fingerprint)
 
     def build_rotated_record(self) -> dict[str, bytes]:
         """Return the storage record with a new CA added, to be written together with a new root key."""

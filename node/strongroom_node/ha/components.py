@@ -12,7 +12,7 @@ from strongroom_cluster.traces import RequestTraces
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.gateway import ForwardFunction, Gateway, GatewayHooks
-from strongroom_node.ha.join.admission import JoinSealInfo
+from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.ha.leader_history import LeaderHistory
 from strongroom_node.ha.log import GatewayLog
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
@@ -41,7 +41,7 @@ class CoreHooks:
     """What the components need from the core."""
 
     gateway: GatewayHooks
-    seal_info: JoinSealInfo
+    seal_info: ClusterSealInfo
     origin: Callable[[], SnapshotSource]
     """Returns the metadata that identifies the source of a snapshot."""
     observer: Callable[[], SnapshotObserver]

@@ -18,7 +18,7 @@ from strongroom_node.ha.drill_record import (
     DrillRecord,
     Standbys,
     find_cooldown_blocker,
-    find_tolerance_blocker,
+    find_failure_tolerance_blocker,
     format_nodes,
 )
 from strongroom_node.ha.gateway import KIND, Gateway
@@ -54,7 +54,7 @@ class DrillCluster(Protocol):
 
     @property
     def gateway(self) -> Gateway:
-        """Return the route to the active node."""
+        """Return the gateway, which sends messages to the active node."""
         ...
 
     @property
@@ -108,7 +108,7 @@ class Drills:
         self._mount_manager = mount_manager
         self._find_mount = find_mount
         self._now = now
-        self._lock = asyncio.Lock()  # peers accept few connections from one node, and a mount is removed only once
+        self._lock = asyncio.Lock()  # limits concurrent probes of peers, and prevents removing a mount twice
         self._started = asyncio.Event()
         self._tasks = BackgroundTasks()
 
@@ -128,8 +128,8 @@ class Drills:
         async with self._lock:
             return (await self._find_blocker_and_standbys())[0]
 
-    async def start(self, kind: DrillKind, seconds: int, create_mount: Callable[[], Mount]) -> DrillRecord:
-        """Enable the temporary mount and schedule the fault. Raises BadRequest if a guard rejects the drill."""
+    async def start(self, kind: DrillKind, duration_seconds: int, create_mount: Callable[[], Mount]) -> DrillRecord:
+        """Enable the temporary mount and schedule the fault. Raises BadRequest if a precondition is not met."""
         async with self._lock:
             blocker, standbys = await self._find_blocker_and_standbys()
             if blocker:
@@ -137,15 +137,15 @@ class Drills:
             await self._remove_mount()
             mount = create_mount()
             record = DrillRecord(
-                id=mount.accessor, kind=kind, seconds=seconds, node_id=self.node_id, start_time=self._now()
+                id=mount.accessor, kind=kind, seconds=duration_seconds, node_id=self.node_id, start_time=self._now()
             )
-            # The record comes first: after a crash in between, no mount exists that nothing would remove.
+            # Store the record before enabling the mount, so that a crash in between leaves no orphaned mount.
             with self._view.transaction() as tx:
                 tx.put(_KEY, msgpack.encode(record))
             await tx.commit()
             self._started.set()
             await self._mount_manager.enable(mount)
-        _log.warning("drill started", kind=kind, seconds=seconds)
+        _log.warning("drill started", kind=kind, seconds=duration_seconds)
         self._tasks.spawn("drill", self._run(record, standbys))
         return record
 
@@ -154,7 +154,7 @@ class Drills:
         async with self._lock:
             await self._end_drill("the operator cancelled it")
 
-    async def expire(self) -> None:
+    async def run_expiry_loop(self) -> None:
         """Clean up after drills whose caller never finished them. Runs until cancelled."""
         while True:
             self._started.clear()
@@ -186,7 +186,7 @@ class Drills:
         # Autopilot needs ten seconds to notice a dead node, so each standby is also probed now.
         unavailable = standbys.unhealthy.union(await self._find_unreachable(standbys.addresses))
         available = {node_id: address for node_id, address in standbys.addresses.items() if node_id not in unavailable}
-        return find_tolerance_blocker(standbys, available), available
+        return find_failure_tolerance_blocker(standbys, available), available
 
     async def _end_drill(self, abort_reason: str) -> None:
         record = self.read_latest()
@@ -219,7 +219,7 @@ class Drills:
         await asyncio.sleep(WARMUP_SECONDS)
         abort_reason = (
             await self._describe_failed_standbys(standbys)
-            or self._recheck_guards(record)
+            or self._recheck_preconditions(record)
             or await self._inject_fault(record, standbys)
         )
         if abort_reason:
@@ -228,7 +228,7 @@ class Drills:
             _log.info("drill completed", kind=record.kind)
         await self._report_outcome(record, abort_reason)
 
-    def _recheck_guards(self, record: DrillRecord) -> str:
+    def _recheck_preconditions(self, record: DrillRecord) -> str:
         """Return what has happened during the warm-up that forbids the fault, or an empty string."""
         if not self._cluster.store.log.is_active or self._cluster.store.barrier.is_sealed:
             return f"node {self.node_id} lost leadership before the fault"

@@ -1,4 +1,4 @@
-"""The stored record of the latest failover drill, and the rules for when the next one may start. Pure."""
+"""The stored record of the latest failover drill, and the rules for when the next one may start. No I/O."""
 
 import math
 from collections.abc import Collection, Mapping
@@ -26,7 +26,10 @@ DrillState = Literal["running", "completed", "aborted"]
 
 
 class DrillRecord(Struct, frozen=True, kw_only=True):
-    """One drill. Its `id` is the accessor of its temporary mount, and `start_time` is in Unix seconds."""
+    """One drill. Its `id` is the accessor of its temporary mount, and `start_time` is in Unix seconds.
+
+    `seconds` is the duration of the fault.
+    """
 
     id: str
     kind: DrillKind
@@ -69,7 +72,7 @@ def format_nodes(node_ids: Collection[str], addresses: Mapping[str, str]) -> str
     return ", ".join(f"{node_id} at {addresses[node_id]}" for node_id in node_ids)
 
 
-def find_tolerance_blocker(standbys: Standbys, available: Collection[str]) -> str:
+def find_failure_tolerance_blocker(standbys: Standbys, available: Collection[str]) -> str:
     """Return why the cluster would not survive the loss of its active node, or an empty string."""
     if len(available) >= standbys.required:
         return ""

@@ -56,7 +56,7 @@ KIND: Final = "kind"
 REQUEST: Final = {KIND: "request"}
 
 TERM_FIELD: Final = "lead"
-"""The header field with the term in which a request may write. Set if the sender can find the write in the log."""
+"""Header field with the Raft term in which a request may write. Set if the sender can find the write in the log."""
 
 REDIRECT_FIELD: Final = "redirect"
 """The only header field of a response that redirects the client. Only the receiving process knows the URL's path."""
@@ -160,7 +160,8 @@ class Gateway:
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected if this node is not active and did nothing."""
         active_term = self._log.active_term
-        if not active_term or active_term > request.lead > 0:  # it was sent in one of this node's earlier terms
+        # `request.lead` is the Raft term that the sender expects, or 0. A request from an earlier term is rejected.
+        if not active_term or active_term > request.lead > 0:
             raise ForwardRejected("this node is not active")
         request.lead = min(active_term, request.lead)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
@@ -227,7 +228,7 @@ class Gateway:
         if active_term or request_writes.last_seen_write is not None:
             await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
         if self._log.era != request_writes.era and not _can_skip_leadership_check(request, request_writes):
-            # The request was authorized against one state and its response was read from another.
+            # The era counts replacements of the store: the request was authorized against one state and read another.
             raise Unavailable("a snapshot was restored during this request; retry it")
         request.index = request_writes.index
         return response

@@ -32,7 +32,7 @@ class RequiredIndex:
 
 
 class ForeignIndex(PreconditionFailed):
-    """The header names a write of another cluster, which this one has only if it replicates that cluster."""
+    """The header holds another cluster's index. This cluster has that write only if it replicates the other cluster."""
 
     def __init__(self, cluster_id: str, index: int) -> None:
         super().__init__(f"{INDEX_HEADER} was issued by another cluster")

@@ -14,7 +14,7 @@ CHANGES_MAX: Final = 20
 
 
 class LeaderHistory:
-    """Records the latest changes. `now` returns Unix seconds."""
+    """Records the latest leader changes. `now` returns Unix seconds."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now

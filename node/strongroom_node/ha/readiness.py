@@ -53,7 +53,7 @@ class ProbedLog(Protocol):
 
 
 class ReadinessProbe:
-    """The probe. Call `run` while the node is unsealed, and read the result from `is_failing`."""
+    """Checks whether reads succeed. Call `run` while the node is unsealed, and read the result from `is_failing`."""
 
     def __init__(self, log: ProbedLog) -> None:
         self._log = log

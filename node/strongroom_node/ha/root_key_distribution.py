@@ -110,7 +110,9 @@ class RootKeyDistributor:
         while True:
             await self._key_missing.wait()
             self._key_missing.clear()
-            if self._barrier.keys.is_behind:  # every entry applied during a fetch signals the same miss
+            if (
+                self._barrier.keys.is_root_key_stale
+            ):  # entries applied during the last fetch may have set the event again
                 await self._fetch_root_key()
 
     async def handle_message(self, request: ForwardedRequest) -> ForwardedResponse:
@@ -129,7 +131,7 @@ class RootKeyDistributor:
         """Request the root key from each member in turn, the active node first, until the keyring decrypts."""
         barrier, log, own_id = self._barrier, self._store.log, self._store.settings.node_id
         started_at = time.monotonic()
-        while barrier.keys.is_behind:
+        while barrier.keys.is_root_key_stale:
             if time.monotonic() - max(started_at, self._received_at) > FETCH_TIMEOUT_SECONDS:
                 self._on_failure("no member provides the current root key")
                 return

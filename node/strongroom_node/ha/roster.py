@@ -28,9 +28,9 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
     version: str = ""
     non_voter: bool = False
     trusted_ca: str = field(name="trusts", default="")
-    """The name of the latest cluster CA that the node trusts."""
+    """The fingerprint of the latest cluster CA that the node trusts."""
     issuing_ca: str = field(name="shows", default="")
-    """The name of the cluster CA that signed the node's certificate."""
+    """The fingerprint of the cluster CA that signed the node's certificate."""
 
 
 def is_valid_record(record: NodeRecord) -> bool:

@@ -16,7 +16,7 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import WRITES, Call, DeferredBody, Operation, Request, is_object
 from strongroom_node.sdk.response import EncodedResponse
 
-_CEREMONIES: Final = frozenset(
+_CEREMONY_PATHS: Final = frozenset(
     f"sys/{name}"
     for name in (
         "generate-root/attempt",
@@ -48,7 +48,7 @@ class _WireRequest(Call, array_like=True):
 
 
 _decode: Final = msgspec.msgpack.Decoder(_WireRequest).decode
-_FIRST_RELEASE_HEADER: Final = b"\x9f"
+_FIRST_RELEASE_ARRAY_HEADER: Final = b"\x9f"
 """The msgpack header of a 15-element array, the field count of the first release. Longer arrays have a greater one."""
 
 
@@ -81,7 +81,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
     """
     if len(data) > PAYLOAD_BYTES_MAX:
         raise WireInvalid("a forwarded request is too large")
-    if data[:1] < _FIRST_RELEASE_HEADER:
+    if data[:1] < _FIRST_RELEASE_ARRAY_HEADER:
         raise WireInvalid("a forwarded request is malformed")
     try:
         wire_request = _decode(data)
@@ -117,12 +117,12 @@ def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
 
 
 def convert_to_legacy_ceremony(data: bytes) -> bytes | None:
-    """Convert an encoded ceremony step to the first release's format. Return None for any other request.
+    """Convert a ceremony step (rekey or generate-root) to the first release's format. Return None for other requests.
 
     An active node of that release does not treat ceremony steps as requests. It expects a method, a path and the
     fields, in a message of the ceremony kind. Raises WireInvalid if the fields cannot be decoded.
     """
-    if _decode(data).path not in _CEREMONIES:
+    if _decode(data).path not in _CEREMONY_PATHS:
         return None  # without decoding the body, which may be large or malformed
     request = decode_request(data)
     method = _METHODS.get(request.operation, request.operation.value.upper())

@@ -55,7 +55,7 @@ class Lexer:
     """
 
     __slots__ = (
-        "_eof_steps",
+        "_eof_columns",
         "_is_json",
         "_kind",
         "_match",
@@ -80,7 +80,7 @@ class Lexer:
         self.value: str | int | float | bool | None = None
         if len(text) > limits.size_max:
             raise self.build_error(f"text is longer than {limits.size_max} characters")
-        self._eof_steps = 0
+        self._eof_columns = 0
         self._tokens_left = limits.tokens_max
         self._symbols = _JSON_SYMBOLS if is_json else _SYMBOLS
         self._match = (_JSON_COMMON_TOKEN if is_json else _COMMON_TOKEN).match
@@ -132,10 +132,10 @@ class Lexer:
         self.offset = offset = self.end
         if offset >= len(text):
             if previous_end == offset and self._kind in ("IDENT", "NUMBER", "FLOAT", "BOOL"):
-                self._eof_steps = 1  # the original scanner counts the character that terminates such a token
+                self._eof_columns = 1  # the original scanner counts the character that terminates such a token
             self._kind = "EOF"
-            self.offset = offset + self._eof_steps
-            self._eof_steps += 1
+            self.offset = offset + self._eof_columns
+            self._eof_columns += 1
             return "EOF"
         if self._match(text, offset) is not None:
             return self.next()

@@ -26,7 +26,7 @@ def blocks(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Block]:
     {}}]}`. A nesting level counts as a label if all its values are objects or lists of objects, so `name { type = "a"
     }` has no label. Values that are not objects are skipped; the caller checks types.
     """
-    for item in parent.named(name):
+    for item in parent.find_all(name):
         block_labels = tuple([key.text for key in item.keys[1:]])
         if len(block_labels) >= labels and isinstance(item.value, ObjectValue):
             yield Block(block_labels, item.value, item)  # the common notation

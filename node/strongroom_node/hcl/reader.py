@@ -33,7 +33,7 @@ class _BaseParser:
     def __init__(self, text: str, limits: Limits) -> None:
         self._lexer = Lexer(text, limits, is_json=self.is_json)
         self._source = self._lexer.source
-        self._depth_left = limits.depth_max
+        self._remaining_depth = limits.depth_max
 
     def _build_literal(self, kind: Kind) -> Literal:
         lexer = self._lexer
@@ -42,8 +42,8 @@ class _BaseParser:
         return Literal(kind, value, text, offset, self._source)
 
     def _enter_nesting_level(self) -> None:
-        self._depth_left -= 1
-        if self._depth_left < 0:
+        self._remaining_depth -= 1
+        if self._remaining_depth < 0:
             raise self._lexer.build_error("nested too deeply")
 
     def _build_token_error(self, kind: TokenType) -> HCLError:
@@ -106,7 +106,7 @@ class _HCLParser(_BaseParser):
         self._enter_nesting_level()
         offset = self._lexer.offset
         items = self._parse_items("RBRACE")
-        self._depth_left += 1
+        self._remaining_depth += 1
         return ObjectValue(items, offset, self._source)
 
     def _parse_list(self) -> ListValue:
@@ -131,7 +131,7 @@ class _HCLParser(_BaseParser):
                 items.append(self._parse_list())
             else:
                 raise lexer.build_unexpected_token_error(f"unexpected token while parsing list: {kind}")
-        self._depth_left += 1
+        self._remaining_depth += 1
         return ListValue(tuple(items), offset, self._source)
 
 
@@ -189,7 +189,7 @@ class _JSONParser(_BaseParser):
                 kind = lexer.next()
             elif kind != "RBRACE":
                 raise lexer.build_unexpected_token_error(f"object expected closing RBRACE got: {kind}")
-        self._depth_left += 1
+        self._remaining_depth += 1
         return ObjectValue(tuple(items), offset, self._source, is_json=True)
 
     def _parse_list(self) -> ListValue:
@@ -205,5 +205,5 @@ class _JSONParser(_BaseParser):
                 kind = lexer.next()
             elif kind != "RBRACK":
                 raise lexer.build_unexpected_token_error(f"error parsing list, expected comma or list end, got: {kind}")
-        self._depth_left += 1
+        self._remaining_depth += 1
         return ListValue(tuple(items), offset, self._source)

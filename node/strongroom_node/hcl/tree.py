@@ -76,7 +76,7 @@ class Kind(Enum):
 
 
 class _Node(msgspec.Struct, frozen=True, gc=False):
-    """Base of all nodes. One is created for nearly every token, so it must be cheap. Nodes never form cycles."""
+    """Base of all nodes. Nearly every token creates a node, so nodes must be cheap. They never form cycles."""
 
     def __repr__(self) -> str:
         """Omit the values, which may be secret."""
@@ -115,7 +115,7 @@ class ListValue(_Node, frozen=True, gc=False):
 
 
 class Key(_Node, frozen=True, gc=False):
-    """One name before a value: a word or a quoted string, from `offset` to `end`."""
+    """A block type, label or attribute name: an identifier or a quoted string, from `offset` to `end`."""
 
     text: str
     offset: int = msgspec.field(name="at")
@@ -176,7 +176,7 @@ class ObjectValue(_Node, frozen=True, gc=False):
                 return item.value
         return None
 
-    def named(self, name: str) -> tuple[Item, ...]:
+    def find_all(self, name: str) -> tuple[Item, ...]:
         """Return every item whose first key is `name`."""
         return tuple([item for item in self.items if item.keys[0].text == name])
 

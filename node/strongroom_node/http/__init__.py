@@ -1,1 +1,1 @@
-"""The HTTP edge: listeners, the wire protocol, JSON decoding and encoding, and status codes."""
+"""The HTTP layer: listeners, the wire protocol, JSON decoding and encoding, and status codes."""

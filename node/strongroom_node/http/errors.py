@@ -52,14 +52,14 @@ _REJECTIONS: Final = (
     storage.LogFailed,
     storage.WriteFenced,
 )
-"""Errors that prove that the failed step did nothing. Any other error may follow a change in an external system."""
+"""Errors that guarantee that the failed step had no effect. After any other, an external system may have changed."""
 
 INTERNAL_ERROR: Final = "internal error"
 TIMEOUT_MESSAGE: Final = "request took too long and was cancelled; the result of a write is unknown"
 
 
 class WireError(Exception):
-    """An error at the HTTP edge, before a request reaches the core.
+    """An error in the HTTP layer, before a request reaches the core.
 
     `status` is the HTTP status, `messages` are the response's errors, and `verbs` are the allowed methods (405). If the
     error is raised while a message is still being read, the connection is closed after the error response.

@@ -36,7 +36,7 @@ _NOT_AN_OBJECT: Final = f"{_JSON_ERROR_PREFIX}expected an object"
 
 
 def _parse_float(text: str) -> float:
-    """Parse a float with Python, which takes 1 us for 1.999999999999999999999e-300 where msgspec takes 27 us."""
+    """Parse a float with `float`, because msgspec is slow on inputs like 1.999999999999999999999e-300 (27 us vs 1)."""
     value = float(text)
     if math.isinf(value):
         raise ValueError("out of range")
@@ -72,7 +72,7 @@ def is_other_media_type(content_type: str) -> bool:
 
 
 def check_body_limits(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None]:
-    """Raise WireError unless a body is safe to pass to `decode_checked_body`. Yields where the event loop may run."""
+    """Raise WireError unless a body is safe to pass to `decode_checked_body`. Yields to let the event loop run."""
     if not is_form(body, content_type):
         try:
             yield from check_json_limits(body, limits)

@@ -1,6 +1,6 @@
 """Check a JSON body against its limits before decoding it.
 
-Each step is one call over many bytes; a Python loop over the body's delimiters would take a hundred times as long. Work
+The checks use bulk `bytes` methods; a Python loop over the body's delimiters would take a hundred times as long. Work
 that could exceed a few milliseconds is done in chunks and yields to the event loop in between.
 """
 
@@ -27,7 +27,7 @@ UNAUTHENTICATED_DENSE_DELIMITERS: Final = 12_000
 UNAUTHENTICATED_DENSE_BYTES_MAX: Final = 256 << 10
 """Size limit for an unauthenticated body with more than `UNAUTHENTICATED_DENSE_DELIMITERS` strings and commas.
 
-A larger one could consist of numbers with over 19 digits, which take 0.3 us each to parse, ten times the usual.
+A larger body could consist of numbers with over 19 digits, which take 0.3 us each to parse, ten times the usual.
 """
 UNAUTHENTICATED_CONTAINERS_MAX: Final = 300
 LONG_NUMBERS_MAX: Final = 1000

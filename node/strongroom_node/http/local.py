@@ -55,7 +55,7 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
     elif state["sealed"]:
         status = codes["sealedcode"]
     elif state.get("audit_failing") or state.get("reads_failing"):
-        status = codes["sealedcode"]  # to clients, it is as unusable as a sealed node
+        status = codes["sealedcode"]  # to clients, this node is as unusable as a sealed node
     elif state.get("replication_dr_mode") == "secondary":
         status = codes["performancestandbycode" if state["performance_standby"] else "drsecondarycode"]
     elif state["standby"] and not is_standby_ok:
@@ -123,7 +123,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
 async def handle_ceremony(
     core: "Core", head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
 ) -> EncodedResponse:
-    """Handle the endpoints that work while sealed: initialization, unsealing and joining a cluster.
+    """Handle the ceremony endpoints, which work while sealed: initialization, unsealing and joining a cluster.
 
     Replication messages from other sites also arrive here. They carry their own authentication, and are not audited.
 
@@ -149,7 +149,7 @@ async def handle_ceremony(
 
 
 def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
-    """Reject an unauthenticated endpoint that this listener disables."""
+    """Reject a request to an unauthenticated endpoint that this listener disables."""
     raise WireError(405, format_multierror("unsupported operation"))
 
 

@@ -32,17 +32,17 @@ _HEADERS: Final = {"Access-Control-Allow-Origin": "*"}
 """The CORS header that lets a sandboxed page, whose origin is opaque, load the search index. All files are public."""
 
 
-def find_site() -> Path | None:
+def find_directory() -> Path | None:
     """Return the directory of the HTML manual, or None if the manual was not built."""
     return DIRECTORY if (DIRECTORY / "index.html").is_file() else None
 
 
-def serve_manual(site: Path, path: str, *, accepts_gzip: bool) -> EncodedResponse | None:
+def serve_manual(directory: Path, path: str, *, accepts_gzip: bool) -> EncodedResponse | None:
     """Return the response for a URL path at or below `ROOT`, or None if there is no such file."""
     if f"{path}/" == ROOT:
         return EncodedResponse(307, headers={"Location": ROOT})
     # The path only selects one of the listed files. Joining it to the directory would allow path traversal.
-    files = _list_files(site)
+    files = _list_files(directory)
     name = path.removeprefix(ROOT) or "index.html"
     if name not in files or files[name].suffix not in _CONTENT_TYPES:
         return None
@@ -56,11 +56,11 @@ def serve_manual(site: Path, path: str, *, accepts_gzip: bool) -> EncodedRespons
 
 
 @cache
-def _list_files(site: Path) -> Mapping[str, Path]:
-    return {path.relative_to(site).as_posix(): path for path in site.rglob("*")}
+def _list_files(directory: Path) -> Mapping[str, Path]:
+    return {path.relative_to(directory).as_posix(): path for path in directory.rglob("*")}
 
 
 @cache
 def _read_file(path: Path) -> bytes:
-    """Read a file once. The site's size, about 13 MB, limits the cache."""
+    """Read a file once. The cache is bounded by the manual's size, about 13 MB."""
     return path.read_bytes()

@@ -1,4 +1,7 @@
-"""Handle messages from other nodes: forwarded requests, ceremonies and echoes. Responses are encoded as for clients."""
+"""Handle messages from other nodes. Responses are encoded as for clients.
+
+The messages include forwarded requests, ceremony steps (such as rekey) and echoes (a standby's periodic report).
+"""
 
 from typing import TYPE_CHECKING, Any, Final
 
@@ -43,8 +46,8 @@ _TERM_DIGITS_MAX: Final = 19
 _REQUEST_ID_LENGTH_MAX: Final = 64
 
 
-class PeerRequests:
-    """The active node's side of request forwarding, for a core that belongs to a cluster."""
+class PeerRequestHandler:
+    """The active node's side of request forwarding, for a node that belongs to a cluster."""
 
     def __init__(self, core: "Core") -> None:
         self._core = core
@@ -56,7 +59,7 @@ class PeerRequests:
         is unknown here and the forwarding node can find it in the log.
         """
         core = self._core
-        peers, gateway = core.cluster.peers, core.cluster.gateway
+        peers, gateway = core.cluster.peer_handlers, core.cluster.gateway
         if peers is None or gateway is None:
             raise ForwardRejected("clustering is not configured on this node")
         if (reply := await self._handle_on_any_node(peers, gateway, forwarded)) is not None:
@@ -78,7 +81,7 @@ class PeerRequests:
             return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")
         except WireInvalid as error:
             response = build_exception_response(BadRequest(str(error)))
-        except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
+        except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             response = build_exception_response(error)
         return pack_response(response, index)
 

@@ -48,7 +48,7 @@ class Timeouts:
     write: float = 60.0
     proxy_header: float = 10.0
     tls_handshake: float = 10.0
-    sweep: float = 1.0
+    check_interval: float = 1.0
     """Interval between deadline checks, and therefore the precision of the other timeouts."""
 
 
@@ -107,7 +107,7 @@ class ListenerSettings:
     requires_request_header: bool = False
     """Whether requests must have the header `X-Vault-Request: true`."""
     chroot_namespace: str = ""
-    """The namespace below which all requests are addressed, without outer slashes; empty for root."""
+    """The namespace that all requests are relative to, without leading or trailing slashes; empty for root."""
     custom_headers: dict[str, dict[str, str]] = field(default_factory=dict)
     """Header names and values, keyed by `default`, a status class such as `2xx`, or a status such as `404`."""
     cors: "CORSSettings | None" = None

@@ -40,12 +40,12 @@ _NO_MANUAL: Final = EncodedResponse(
 
 @dataclass(frozen=True, slots=True)
 class Assets:
-    """The response for each path, plain and compressed, and the security headers of all responses."""
+    """The response for each path, uncompressed and compressed, and the security headers of all responses."""
 
     uncompressed: Mapping[str, EncodedResponse]
     compressed: Mapping[str, EncodedResponse]
     headers: Mapping[str, str]
-    manual_site: Path | None
+    manual_directory: Path | None
 
 
 @cache
@@ -56,7 +56,7 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
     page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
     if disable_session_storage:
         page = page.replace("<title>", '<meta name="disable-session-storage">\n<title>', 1)
-    if manual_site := manual.find_site():
+    if manual_directory := manual.find_directory():
         page = page.replace("<title>", '<meta name="manual">\n<title>', 1)
     uncompressed = dict.fromkeys(
         (ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8")
@@ -75,7 +75,7 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
         "Referrer-Policy": "no-referrer",
         "Vary": "Accept-Encoding",
     }
-    return Assets(uncompressed, compressed, headers, manual_site)
+    return Assets(uncompressed, compressed, headers, manual_directory)
 
 
 def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
@@ -111,8 +111,8 @@ def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedRes
         return EncodedResponse(307, headers={"Location": ROOT})
     accepts_gzip = _ACCEPTS_GZIP.search(head.headers.get("Accept-Encoding", "")) is not None
     if _is_manual(path):
-        if assets.manual_site is None:
+        if assets.manual_directory is None:
             return _NO_MANUAL
-        return manual.serve_manual(assets.manual_site, path, accepts_gzip=accepts_gzip) or _NOT_FOUND
+        return manual.serve_manual(assets.manual_directory, path, accepts_gzip=accepts_gzip) or _NOT_FOUND
     files = assets.compressed if accepts_gzip else assets.uncompressed
     return files.get(ROOT if _VAULT_PAGE.fullmatch(path) else path, _NOT_FOUND)

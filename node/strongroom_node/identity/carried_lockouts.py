@@ -1,6 +1,6 @@
-"""The user lockouts that `operator takeover` imported.
+"""The user lockouts that `operator takeover` carried over from a Vault or OpenBao backup.
 
-Other lockouts exist only in memory. These are stored, because no node of this cluster saw the failed logins.
+Other lockouts exist only in memory. Carried lockouts are stored, because no node of this cluster saw the failed logins.
 """
 
 import hashlib

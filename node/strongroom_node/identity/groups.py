@@ -226,7 +226,7 @@ def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
 def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
     """Return whether an entity has reached the group limit.
 
-    Most entities have never been in a group, which a single key lookup shows.
+    Most entities have never been in a group. For them, reading the membership marker avoids a listing.
     """
     if tx.get(keys.ENTITY_MEMBERSHIP_MARKER + entity_id) is None:
         return False
@@ -264,22 +264,22 @@ def compute_external_changes(
         if index_entry is not None:
             desired_ids.add(keys.unpack_pair(index_entry)[1])
     current_ids = list_direct_groups(source, entity_id)
-    left_ids = []
+    ids_to_leave = []
     for group_id in current_ids:
         group = None if group_id in desired_ids else get(source, group_id)
         if group is None or group.type != "external":
             continue
         if group.alias is None or group.alias.mount_accessor == accessor:
-            left_ids.append(group_id)
-    return sorted(desired_ids.difference(current_ids)), left_ids
+            ids_to_leave.append(group_id)
+    return sorted(desired_ids.difference(current_ids)), ids_to_leave
 
 
 def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
     """Set an entity's external group memberships for a mount to exactly the groups that the mount reports."""
-    joined_ids, left_ids = compute_external_changes(tx, accessor, entity_id, names)
-    for group_id in left_ids:
+    ids_to_join, ids_to_leave = compute_external_changes(tx, accessor, entity_id, names)
+    for group_id in ids_to_leave:
         remove_member(tx, group_id, entity_id)
-    for group_id in joined_ids:
+    for group_id in ids_to_join:
         add_member(tx, group_id, entity_id)
 
 

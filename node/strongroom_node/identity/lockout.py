@@ -26,7 +26,7 @@ UserKey = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class LockoutRule:
+class LockoutSettings:
     """The lockout settings of a mount. Durations are in seconds."""
 
     threshold: int = 5
@@ -34,9 +34,9 @@ class LockoutRule:
     counter_reset: float = 900.0
     disabled: bool = False
 
-    def with_overrides(self, overrides: Mapping[str, Any]) -> "LockoutRule":
+    def with_overrides(self, overrides: Mapping[str, Any]) -> "LockoutSettings":
         """Return a copy with the overrides from a configuration that uses Vault's names. Ignore invalid values."""
-        return LockoutRule(
+        return LockoutSettings(
             threshold=max(1, int(_read_positive_number(overrides, "lockout_threshold", self.threshold))),
             duration=_read_positive_number(overrides, "lockout_duration", self.duration),
             counter_reset=_read_positive_number(overrides, "lockout_counter_reset_duration", self.counter_reset)
@@ -46,25 +46,25 @@ class LockoutRule:
         )
 
 
-def resolve_rule(server_config: Mapping[str, Any], mount: Mount) -> LockoutRule:
+def resolve_lockout_settings(server_config: Mapping[str, Any], mount: Mount) -> LockoutSettings:
     """Return a mount's lockout settings. Precedence: the mount, the server's block for its type, then "all"."""
-    rule = LockoutRule()
+    settings = LockoutSettings()
     for overrides in (server_config.get("all"), server_config.get(mount.type), mount.config.user_lockout):
         if overrides:
-            rule = rule.with_overrides(overrides)
-    return rule
+            settings = settings.with_overrides(overrides)
+    return settings
 
 
 def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
     """Return a mount's own lockout settings as Vault does: numbers, with 0 where the server's value applies."""
     if not stored:
         return {}
-    rule = LockoutRule(threshold=0, duration=0, counter_reset=0).with_overrides(stored)
+    settings = LockoutSettings(threshold=0, duration=0, counter_reset=0).with_overrides(stored)
     return {
         "user_lockout_threshold": int(_read_positive_number(stored, "lockout_threshold", 0)),
-        "user_lockout_duration": int(rule.duration),
-        "user_lockout_counter_reset_duration": int(rule.counter_reset),
-        "user_lockout_disable": rule.disabled,
+        "user_lockout_duration": int(settings.duration),
+        "user_lockout_counter_reset_duration": int(settings.counter_reset),
+        "user_lockout_disable": settings.disabled,
     }
 
 
@@ -76,9 +76,9 @@ class LoginFailures:
     last_failure_at: float
 
 
-def count_failure(rule: LockoutRule, previous: LoginFailures | None, now: float) -> LoginFailures:
+def count_failure(settings: LockoutSettings, previous: LoginFailures | None, now: float) -> LoginFailures:
     """Add one failure to the count, or restart the count if the counter reset interval has passed."""
-    if previous is None or now - previous.last_failure_at >= rule.counter_reset:
+    if previous is None or now - previous.last_failure_at >= settings.counter_reset:
         return LoginFailures(1, now)
     return LoginFailures(previous.count + 1, now)
 
@@ -144,7 +144,7 @@ class UserLockout:
     def __init__(
         self, now: Callable[[], float], tables: LockoutTables | None = None, namespace_id: str = ROOT_ID
     ) -> None:
-        """Use the namespace's part of the tables."""
+        """Use the entries of `namespace_id` in the shared `tables`."""
         self._now = now
         self._tables = tables = tables or LockoutTables()
         self._failures, self._locked = tables.failures, tables.locked
@@ -159,9 +159,9 @@ class UserLockout:
         """Replace the server-wide configuration."""
         self._tables.server_config = server_config
 
-    def get_rule(self, mount: Mount) -> LockoutRule:
+    def get_settings(self, mount: Mount) -> LockoutSettings:
         """Return a mount's lockout settings."""
-        return resolve_rule(self.server_config, mount)
+        return resolve_lockout_settings(self.server_config, mount)
 
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
@@ -171,7 +171,7 @@ class UserLockout:
             return
         if expires_at <= self._now():
             self._locked.pop(self._namespace_id, user)
-        elif not self.get_rule(mount).disabled:
+        elif not self.get_settings(mount).disabled:
             raise PermissionDenied
 
     def record_failure(self, mount: Mount, alias: str) -> None:
@@ -181,13 +181,13 @@ class UserLockout:
         sends many guesses concurrently would learn which one was correct.
         """
         self.check(mount, alias)
-        rule = self.get_rule(mount)
-        if rule.disabled:
+        settings = self.get_settings(mount)
+        if settings.disabled:
             return
         now, user = self._now(), build_user_key(mount.accessor, alias)
-        failures = count_failure(rule, self._failures.pop(self._namespace_id, user), now)
-        if failures.count >= rule.threshold:
-            self._lock_user(user, now + rule.duration, now)
+        failures = count_failure(settings, self._failures.pop(self._namespace_id, user), now)
+        if failures.count >= settings.threshold:
+            self._lock_user(user, now + settings.duration, now)
             return
         self._failures.put(self._namespace_id, user, failures)
 
@@ -219,14 +219,14 @@ class UserLockout:
             for user in [user for user in table.get_users(self._namespace_id) if user[0] == accessor]:
                 table.pop(self._namespace_id, user)
 
-    def _lock_user(self, user: UserKey, until: float, now: float) -> None:
+    def _lock_user(self, user: UserKey, locked_until: float, now: float) -> None:
         locked, namespace_id = self._locked, self._namespace_id
         if locked.size >= locked.entries_max:
             for expired_user in [
                 expired_user for expired_user, expires_at in locked.get_users(namespace_id).items() if expires_at <= now
             ]:
                 locked.pop(namespace_id, expired_user)
-        locked.put(namespace_id, user, until)
+        locked.put(namespace_id, user, locked_until)
 
 
 def build_user_key(accessor: str, alias: str) -> UserKey:

@@ -25,7 +25,7 @@ from strongroom_storage.view import StorageView
 ENTITY_CACHE_BYTES_MAX: Final = 64 << 20
 """Memory budget of the whole `ResolvedEntity` cache: enough for 20,000 entities with one alias and a few groups."""
 _ENTITY_BYTES: Final = 1000
-"""The memory of a cache entry without its template values and policy names."""
+"""Estimated size of a cache entry without its template values and policy names."""
 _DELETE_BATCH_SIZE: Final = 500
 """Number of aliases that one transaction deletes."""
 
@@ -44,7 +44,7 @@ class ResolvedEntity:
     """Unix seconds. An older token with the entity's own ID belongs to a deleted entity that had this ID."""
 
     def estimate_bytes(self) -> int:
-        """Estimate the memory that a cache retains with this entity."""
+        """Estimate the size of this entity's cache entry."""
         name_bytes = sum(map(sys.getsizeof, (*self.policies, *self.merged_ids)))
         return _ENTITY_BYTES + name_bytes + (0 if self.context is None else self.context.estimate_bytes())
 
@@ -341,7 +341,7 @@ class IdentityStore:
     # --- cached entity status ------------------------------------------------------------------------
 
     def resolve_guest(self, guest: ResolvedEntity) -> ResolvedEntity:
-        """Resolve an ancestor's entity in this namespace, given `guest`, its resolved form in the parent namespace.
+        """Resolve a guest: an entity of an ancestor namespace. `guest` is its resolved form in the parent namespace.
 
         The result adds the entity's groups in this namespace, and has only the policies of those groups.
         """

@@ -6,6 +6,7 @@ Below `lease/`:
 - `due/<milliseconds, 16 hex digits>/<lease id>` holds the salted ID of the expiring token; it is empty for a secret.
 - `token/<salted token id>/<short name>` holds the lease ID.
 - `irrevocable/<lease id>` and `held/<system>/<short name>` exist for leases with `is_irrevocable` and `is_held`.
+  A held lease is due, but waits for an external system that is unreachable or overloaded.
 """
 
 import asyncio
@@ -173,7 +174,7 @@ class LeaseIndex:
         entries: list[DueEntry] = []
         for key in self.view.walk("due", after, limit):
             due_time, lease_id = parse_due_key(key)
-            # A secret's entry is empty, which its size shows without decrypting it.
+            # A secret's entry is empty. Checking the size first avoids decrypting it.
             token = self.view.get("due/" + key) or b"" if self.view.size_of("due/" + key) > 0 else b""
             entries.append(DueEntry(due_time, lease_id, token.decode(), key))
             if due_time > until:
@@ -186,19 +187,19 @@ class LeaseIndex:
 
     # --- leases of tokens, whose expiry is stored in the token's own record
 
-    def put_token(self, tx: Transaction, entry: TokenEntry) -> None:
+    def put_token_lease(self, tx: Transaction, entry: TokenEntry) -> None:
         """Store the lease of a token."""
         lease = Lease(id=entry.lease_id, path=entry.path, token=entry.key)
         tx.at(self.view).put("id/" + entry.lease_id, encode_lease(lease))
 
-    def delete_token(self, tx: Transaction, lease_id: str) -> None:
+    def delete_token_lease(self, tx: Transaction, lease_id: str) -> None:
         """Delete the lease of a token."""
         tx.at(self.view).delete("id/" + lease_id)
 
-    # --- which secrets a token holds
+    # --- the secret leases that a token owns
 
     def expire_token_leases(self, tx: Transaction, token: str, now: float, limit: int) -> int:
-        """Expire at most `limit` leases of a token and return their number. Fewer than `limit` means all are done."""
+        """Expire at most `limit` leases of a token and return their number. Fewer than `limit` means none remain."""
         index_tx = tx.at(self.view)
         keys = index_tx.walk(f"token/{token}", limit=limit)
         for key in keys:

@@ -39,7 +39,7 @@ def shorten_lease_id(lease_id: str) -> str:
 
 
 class PendingCreation(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The creation state of a secret that does not exist yet. See `sdk/intents.py`."""
+    """The state of an intent: the write-ahead record of a secret that is being created. See `sdk/intents.py`."""
 
     wait_seconds: float = 0.0
     """How long creation may continue after the intent was claimed for revocation."""

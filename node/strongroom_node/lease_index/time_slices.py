@@ -13,14 +13,14 @@ IN_FLIGHT_COMMITS_MAX: Final = 16
 """Maximum transactions in flight. The log accepts 256 at once, and has other writers too."""
 
 LATENCY_PER_COMMIT_SECONDS: Final = 0.005
-"""The step in commit latency at which one more transaction may be in flight.
+"""Each multiple of this commit latency allows one more transaction in flight.
 
-Transactions in flight together are applied together, which blocks requests, so one is best on a fast disk.
+Concurrent transactions are applied in one batch, which blocks requests, so a fast disk should have only one in flight.
 """
 
 
 class Pacer:
-    """The pacer that decides when the next slice may start. All background lease work shares one."""
+    """A rate limiter that decides when the next slice may start. All background lease work shares one instance."""
 
     def __init__(self) -> None:
         self._next_slot_at = 0.0
@@ -64,7 +64,7 @@ class CommitPipeline:
             self._in_flight.append(tx)
 
     async def wait_for_slot(self) -> None:
-        """Yield to other work; call this before each transaction. Raises what a commit raises."""
+        """Yield to other work; call this before each transaction. Propagates commit errors."""
         if len(self._in_flight) >= self._in_flight_max:
             started_at = time.perf_counter()
             await self.finish()
@@ -78,7 +78,7 @@ class CommitPipeline:
             await asyncio.sleep(0)
 
     async def finish(self) -> None:
-        """Wait until all transactions are durable. Raises what a commit raises."""
+        """Wait until all transactions are durable. Propagates commit errors."""
         commits, self._in_flight = self._in_flight, []
         for tx in commits:
             await tx.commit()

@@ -1,1 +1,1 @@
-"""Namespaces: one set of components per tenant over a prefix of the store, and everything that crosses between them."""
+"""Namespaces: each tenant's own components and storage prefix, and the operations that span namespaces."""

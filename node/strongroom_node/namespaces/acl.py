@@ -1,4 +1,7 @@
-"""The ACL of an ancestor's token in a descendant namespace. No I/O."""
+"""The ACL of a guest: a caller whose token was issued by an ancestor of the request's namespace. No I/O.
+
+The namespace that issued the token is the caller's home.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -15,7 +18,7 @@ from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Operation, Request
 
 CACHED_DECISIONS_MAX: Final = 16
-"""Limit on a `NestedACL`'s cached results. The key is the identity of the layers' decisions, which are cached too."""
+"""Limit on a `NestedACL`'s cached results. The key is the `id()` of each layer's decision, which is cached too."""
 
 _NO_RULES: Final = RuleTable(())
 _NO_FIELDS: Final[dict[str, Field]] = {}
@@ -118,7 +121,7 @@ class NestedACL(ACL):
         )
 
     def find_conditional_permissions(self, operation: Operation, path: str) -> list[tuple[str, Permission]]:
-        """Return each policy of any layer whose own deciding rule has conditions for an operation, with that rule."""
+        """Return (policy, rule) for each policy whose best-matching rule makes `operation` conditional."""
         return [
             entry
             for layer in self.layers
@@ -207,7 +210,7 @@ class NestedACL(ACL):
         return any(layer.acl.has_mount_access(layer.prefix + prefix) for layer in self.layers)
 
     def is_uniform(self, folder: str) -> bool:
-        """Return True only if the same rules decide for all names directly in a folder."""
+        """Return True only if all names directly in a folder match the same rules."""
         return all(layer.acl.is_uniform(layer.prefix + folder) for layer in self.layers)
 
     def may_grant_below(self, prefix: str) -> bool:
@@ -237,9 +240,11 @@ def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int 
         is_tenant = request.auth is not None and bool(request.auth.namespace)
         layers = (ACLLayer(request.resolved_namespace if is_tenant else ROOT_NAMESPACE, "", acl),)
     fields = _NO_FIELDS if request.declaration is None else request.declaration.fields
-    for namespace, prefix, rules in layers:
+    for namespace, prefix, layer_acl in layers:
         wrap_ttl = request.wrap_ttl
-        decision = rules.check(request.operation, prefix + request.path, request.data, wrap_ttl, wrap_ttl > 0, fields)
+        decision = layer_acl.check(
+            request.operation, prefix + request.path, request.data, wrap_ttl, wrap_ttl > 0, fields
+        )
         is_granted = decision.allowed or decision.is_conditional  # the pipeline has enforced the conditions
         if is_granted and (decision.sudo or not needs_sudo):
             return namespace.path.count("/")

@@ -1,6 +1,7 @@
-"""Decides which namespace handles a request: the one that it addresses, or the one of the token or lease it names.
+"""Select the namespace that handles a request: the addressed one, or the one that issued a token or lease it names.
 
 Nothing here grants access. The chosen namespace's pipeline authenticates and authorizes the request from the start.
+A token's home is the namespace that issued it.
 """
 
 from collections.abc import Awaitable
@@ -47,17 +48,17 @@ class Boundary:
     def handle(self, request: Request) -> Awaitable[Response | None]:
         """Select the namespace of a request, and run its pipeline. Raises RequestError or StorageError.
 
-        Most requests address an ordinary mount of root. They reach its pipeline without a coroutine in between.
+        Most requests address an ordinary mount of root. They go directly to root's pipeline, with no extra coroutine.
         """
         if not request.namespace:
             root = self._tree.root
             route = root.components.router.find(request.path)
             is_ordinary_mount = route is not None and not route.type.built_in_mount_only
-            if is_ordinary_mount or not self._may_leave_root(request, route):
+            if is_ordinary_mount or not self._may_need_other_namespace(request, route):
                 return root.pipeline.handle(request, route)
         return self._handle_in_namespace(request)
 
-    def _may_leave_root(self, request: Request, route: Route | None) -> bool:
+    def _may_need_other_namespace(self, request: Request, route: Route | None) -> bool:
         """Return whether another namespace may have to handle a request that no ordinary mount of root serves."""
         if not self._store.is_in_use:
             return False
@@ -89,7 +90,7 @@ class Boundary:
         elif declaration is not None and declaration.namespace_from is not None and not lineage.locked_path:
             lineage = await self._select_namespace(request, declaration.namespace_from)
             request.namespace = lineage.header
-            if self._barrier.is_sealed:  # while the body was decoded
+            if self._barrier.is_sealed:  # the node was sealed while the body was decoded
                 raise Sealed
         request.resolved_namespace = lineage.namespace
         runtime = self._tree.open(lineage.namespace.id)
@@ -98,13 +99,13 @@ class Boundary:
             return await runtime.pipeline.handle(request, route)
         runtime.admission.lineage = lineage
         runtime.reference_count += 1
-        request_reset = CURRENT_REQUEST.set(request)
-        namespace_reset = CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
+        request_context_token = CURRENT_REQUEST.set(request)
+        namespace_context_token = CURRENT_NAMESPACE_ID.set(lineage.namespace.id)
         try:
             return await runtime.pipeline.handle(request, route)
         finally:
-            CURRENT_REQUEST.reset(request_reset)
-            CURRENT_NAMESPACE_ID.reset(namespace_reset)
+            CURRENT_REQUEST.reset(request_context_token)
+            CURRENT_NAMESPACE_ID.reset(namespace_context_token)
             runtime.release()
 
     def _find_preflight_home(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:
@@ -115,7 +116,7 @@ class Boundary:
         home = self._store.find_by_suffix(request.token)
         if home is None or addressed.namespace not in home.chain[:-1] or request.wrap_ttl:
             return None
-        home_prefix = endpoint + addressed.namespace.build_prefix(home.namespace)
+        home_prefix = endpoint + addressed.namespace.build_relative_path(home.namespace)
         return home if request.path.startswith(home_prefix) and request.path != home_prefix else None
 
     async def _handle_preflight(
@@ -123,7 +124,7 @@ class Boundary:
     ) -> Response | None:
         """Look up a mount in the caller's home, and return its path relative to the namespace that was addressed."""
         path = request.path
-        prefix = addressed.namespace.build_prefix(home.namespace)
+        prefix = addressed.namespace.build_relative_path(home.namespace)
         request.namespace, request.path = home.header, endpoint + path.removeprefix(endpoint + prefix)
         try:
             response = await self._handle_in_namespace(request)
@@ -155,7 +156,7 @@ class Boundary:
         target = self._store.find_by_suffix(name) if parse_suffix(name) else home if home is ROOT_LINEAGE else None
         return target if target is not None and _is_within_chroot(request, target) else addressed
 
-    # --- for the gateway, based on this node's state
+    # --- queries for request forwarding, answered from this node's local state
 
     def find_route(self, request: Request) -> tuple[Route | None, str]:
         """Return the route that a request addresses, and the request's path in the route's namespace."""

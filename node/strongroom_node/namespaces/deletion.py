@@ -1,4 +1,4 @@
-"""Deletes a tainted namespace: its leases and external objects, then its data, and last its name."""
+"""Deletes a tainted namespace: its leases and external objects, then its data, and finally its record."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
@@ -26,7 +26,7 @@ _log = structlog.get_logger("core")
 
 
 def require_deletable(components: Components) -> None:
-    """Raise ClusterOnHold if deleting a namespace during the hold could change an external system."""
+    """Raise ClusterOnHold if the cluster is on hold after a takeover and deletion could change an external system."""
     for mount in components.mounts.all().values():
         require_removable(components, mount)
 
@@ -68,13 +68,13 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
 
 
 async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:
-    """Delete the data, and then the record in a transaction that finds no data left."""
+    """Delete the namespace's data in batches. The first transaction that finds no data deletes its record."""
     commits = CommitPipeline(tree.node.lease_pacer)
     is_purged = False
     while not is_purged:
         await commits.wait_for_slot()
         with components.scope.view("").transaction() as tx:
-            # Leases go first: after a failover, an abandoned one must not be revoked by a half-deleted mount.
+            # Delete leases first, so that a half-deleted mount cannot revoke a remaining lease after a failover.
             if not (
                 tx.delete_tree("lease", BATCH_KEYS)
                 or _delete_tokens(tree, components, tx)
@@ -88,7 +88,10 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
 
 
 def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transaction) -> int:
-    """Delete a batch of token records and return their number. A shadow token's link in its home is deleted too."""
+    """Delete a batch of token records and return their number.
+
+    A shadow token stands for a token of an ancestor namespace. The link to it in that namespace is deleted too.
+    """
     keys = tx.walk("token/id", limit=BATCH_KEYS)
     for key in keys:
         with suppress(*DECODE_ERRORS):  # a link that remains is deleted with its token

@@ -30,7 +30,7 @@ class TreeDependencies:
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         self._tree = tree
         self.namespace = lineage.namespace
-        self.ancestors = {ancestor.token_home: ancestor for ancestor in lineage.chain[:-1]}
+        self.ancestors = {ancestor.token_namespace_id: ancestor for ancestor in lineage.chain[:-1]}
         """The ancestors from root down to the parent, keyed by the `TokenEntry.namespace` of their tokens."""
         self.scope = tree.store.create_scope(self.namespace.id)
         self.child_names = tree.store.get_child_names_view(self.namespace.id)
@@ -48,7 +48,7 @@ class TreeDependencies:
         return tuple(self._tree.store.create_scope(ancestor.id).view(prefix) for ancestor in self.ancestors.values())
 
     def list_caller_paths(self) -> frozenset[str]:
-        """Return the paths that declare `describes_caller`."""
+        """Return the `sys/` paths that only describe the caller (`Path.describes_caller`)."""
         return self._tree.root.components.router.list_caller_paths()
 
     def create_token_store(self, index: LeaseIndex) -> TokenStore:
@@ -64,8 +64,11 @@ class TreeDependencies:
             return ACLResolver(policies, identity, tokens)
         return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.lookups)
 
-    def find_home(self, token: str) -> Components | None:
-        """Return the components of a wrapping token's home, or None for this namespace. Raises NamespaceLocked."""
+    def find_issuer_components(self, token: str) -> Components | None:
+        """Return the components of the namespace that issued a wrapping token (its home). Raises NamespaceLocked.
+
+        Return None if that is this namespace.
+        """
         home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
         if home.namespace.id == self.namespace.id or not token:
             return None
@@ -81,7 +84,7 @@ class TreeDependencies:
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return a descendant's token tree without opening the namespace.
 
-        The ledger schedules the revocation of the leases that the token tree expires.
+        When the token tree marks leases as expired, the ledger schedules their revocation.
         """
         tree = self._tree
         lineage = self._tree.store.find_by_id(namespace_id)

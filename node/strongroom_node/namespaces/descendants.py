@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 REQUIRED_FORMAT: Final = 3
-"""The first format with namespaces. An older active node would neither serve them nor expire their leases."""
+"""The first storage format with namespaces. An older active node would neither serve them nor expire their leases."""
 
 PAGE_SIZE: Final = 64
 """Records read between yields to the event loop."""
@@ -146,7 +146,7 @@ class Descendants:
         return self._store.create_scope(self._require_within(record.id).id).view(prefix)
 
     def lookup_token(self, token: str) -> TokenEntry | None:
-        """Return the entry of a token whose home is this namespace or a descendant, or None."""
+        """Return the entry of a token that this namespace or a descendant issued, or None."""
         home = self.find_within(parse_suffix(token) or self._namespace.id)
         return None if home is None else self._tree.open(home.id).components.tokens.lookup(token)
 
@@ -182,7 +182,7 @@ class Descendants:
             own_record = self._store.get(self._namespace.id, tx)
             if own_record is None or own_record.tainted:
                 raise build_not_found_error()
-        self._tree.open(self._namespace.id).components.mounts.require_free_in_transaction(tx, name + "/")
+        self._tree.open(self._namespace.id).components.mounts.require_path_available_in_transaction(tx, name + "/")
         namespace_id = random_base62(ID_CHARACTERS)
         while self._store.get(namespace_id, tx) is not None:
             namespace_id = random_base62(ID_CHARACTERS)
@@ -200,7 +200,7 @@ class Descendants:
         tx.at(scope.view("token/")).put("salt", generate_salt())
 
     async def update_record(self, path: str, apply: Callable[[NamespaceRecord], NamespaceRecord]) -> NamespaceRecord:
-        """Change the record of a descendant, or with an empty path of this namespace. Raises BadRequest."""
+        """Update a descendant's record, or this namespace's own if `path` is empty. Raises BadRequest."""
         with self._store.transaction() as tx:
             record = apply(_require_untainted(self._require_record(tx, path)))
             self._store.put(tx, record)
@@ -273,7 +273,7 @@ class Descendants:
                     f'the namespace "{record.path}" syncs secrets to a cloud: delete its sync destinations with '
                     "purge=true first, or use force to leave the remote secrets in place"
                 )
-            if self._tree.node.hold.is_held():
+            if self._tree.node.hold.is_on_hold():
                 require_deletable(self._tree.open(record.id).components)
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
             self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)

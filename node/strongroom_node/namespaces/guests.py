@@ -1,4 +1,7 @@
-"""Guests: callers whose token belongs to an ancestor of the request's namespace."""
+"""Guests: callers whose token belongs to an ancestor of the request's namespace.
+
+A token's home is the namespace that issued it.
+"""
 
 from functools import partial
 from typing import TYPE_CHECKING
@@ -95,7 +98,7 @@ class TenantACLResolver(ACLResolver):
                 if namespace.path in acls_by_path
             )
             nested_acl = NestedACL(layers, self._deps.list_caller_paths())
-            # The entry is charged for its layers, because it retains them after their own eviction.
+            # The cache entry's size includes its layers, because it keeps their ACLs alive after they are evicted.
             self._budget.put(self._nested_acls, key, nested_acl, nested_acl.size_bytes, self._deps.namespace.tenant)
         return nested_acl
 

@@ -56,7 +56,7 @@ def build_inline_login(request: Request, login_id: str) -> Request:
     operation = _OPERATIONS.get(inline_headers.get(inline_auth.OPERATION_HEADER.lower(), "update"))
     if operation is None:
         raise BadRequest(f"expected a valid login operation in {inline_auth.OPERATION_HEADER}")
-    # Not `request.namespace`: a node that forwards the request may have moved a part of the path there.
+    # Use the header, because a forwarding node may have moved a prefix of the path into `request.namespace`.
     namespace = inline_headers.get(inline_auth.NAMESPACE_HEADER.lower(), other_headers.get("X-Vault-Namespace", ""))
     return Request(
         operation,

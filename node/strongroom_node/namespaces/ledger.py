@@ -153,11 +153,15 @@ class Ledger:
     def _put_entry(self, entries: Transaction, namespace_id: str, before: LedgerEntry, after: LedgerEntry) -> None:
         entries.put_checked(namespace_id, _encode(after), decode_entry, after)
         if before.leases_due != after.leases_due:
-            self._move_due(entries, f"{namespace_id}/{WorkKind.LEASES}", before.leases_due, after.leases_due)
+            self._move_due_index_entry(
+                entries, f"{namespace_id}/{WorkKind.LEASES}", before.leases_due, after.leases_due
+            )
         if before.periodic_due != after.periodic_due:
-            self._move_due(entries, f"{namespace_id}/{WorkKind.PERIODIC}", before.periodic_due, after.periodic_due)
+            self._move_due_index_entry(
+                entries, f"{namespace_id}/{WorkKind.PERIODIC}", before.periodic_due, after.periodic_due
+            )
 
-    def _move_due(self, tx: Transaction, name: str, old_due: float, new_due: float) -> None:
+    def _move_due_index_entry(self, tx: Transaction, name: str, old_due: float, new_due: float) -> None:
         if old_due != math.inf:
             tx.at(self._due_index).delete(build_due_key(old_due, name))
         if new_due != math.inf:
@@ -168,7 +172,7 @@ class Ledger:
     # --- scheduled work
 
     def list_due(self, tx: Transaction, limit: int) -> list[DueWork]:
-        """Return the first entries of the due index in time order, including those in flight."""
+        """Return the first entries of the due index in time order, including those not yet committed."""
         entries = []
         for key in tx.at(self._due_index).walk(limit=limit):
             due_time, name = parse_due_key(key)

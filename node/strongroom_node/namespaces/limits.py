@@ -8,14 +8,14 @@ import msgspec
 
 from strongroom_node.lease_index.index import parse_due_key
 from strongroom_node.namespaces.store import NamespaceLimits
-from strongroom_storage.scope import CHANGE_MARKERS
+from strongroom_storage.scope import CHANGE_MARKER_PREFIX
 
 _LEASE_PREFIX: Final = "lease/id/"
 _DUE_INDEX_PREFIXES: Final = ("lease/due/", "lease/when/")
 _MOUNT_PREFIXES: Final = ("core/mounts/", "core/auth/")
 
-_SERVER_RECORD_PREFIXES: Final = (CHANGE_MARKERS, "counters/")
-"""Records that the server writes on its own. They are neither counted nor a reason for periodic work."""
+_SERVER_RECORD_PREFIXES: Final = (CHANGE_MARKER_PREFIX, "counters/")
+"""Records that the server writes on its own. They do not count as usage, and do not schedule periodic work."""
 
 _SIZE_EXEMPT_PREFIXES: Final = ("lease/", "token/id/", "token/accessor/", "token/parent/")
 """The keys of tokens and leases, which count against `max_leases` instead of `max_bytes`.

@@ -22,16 +22,16 @@ UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
 
 
 class TenantAdmission:
-    """The lock and the rate limits of one namespace. The boundary updates `lineage` before each request."""
+    """The lock and the rate limits of one namespace. `NamespaceBoundary` updates `lineage` before each request."""
 
     def __init__(self, node: NodeServices, lineage: Lineage) -> None:
         self._node = node
         self.lineage = lineage
 
     def check_quotas(self, request: Request, route: QuotaRoute | None = None) -> None:
-        """Count a request against the namespace's rates and root's quotas. Raises TooManyRequests.
+        """Count a request against the namespace's rate limits and root's quotas. Raises TooManyRequests.
 
-        The nearest limit comes first, so that a rejected request does not count against an ancestor's limit.
+        The innermost limit is checked first, so that a rejected request does not count against an ancestor's limit.
         """
         node = self._node
         for record in self.lineage.rate_limited:

@@ -194,7 +194,7 @@ class NamespaceStore:
         return self._by_id[namespace_id]
 
     def find_by_suffix(self, text: str) -> Lineage | None:
-        """Return the namespace that a token's or lease ID's suffix names; None if it is missing or being deleted."""
+        """Return the namespace whose ID is the suffix of a token or lease ID; None if missing or being deleted."""
         namespace_id = parse_suffix(text)
         lineage = self.find_by_id(namespace_id) if namespace_id else None
         return None if lineage is None or lineage.is_tainted else lineage

@@ -9,11 +9,11 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 RESEND_WINDOW_SECONDS: Final = 3600.0
-"""Period after its store was replaced in which a node resends on becoming active. It allows for a manual unseal."""
+"""A node resends if it becomes active within this time after its store was replaced. This allows a manual unseal."""
 
 
 async def resend_synced_secrets(tree: "NamespaceTree") -> None:
-    """Start a forced sweep of every destination. Only namespaces that have one are opened."""
+    """Queue all secrets of every sync destination (a forced sweep). Only namespaces with a destination are opened."""
     descendants = tree.root.descendants
     await _start_sweeps(tree.root.components.sync)
     async for record in descendants.iter_descendants():

@@ -2,7 +2,8 @@
 
 A shadow lets an ancestor's token own a child token, a lease or a cubbyhole here. It is a record under the token's own
 salted ID, which was hashed with another namespace's salt, so no client token resolves to it. It has no policies, no
-accessor and no expiry. The token's home lists it as the child `<key>.<namespace id>`, and revocation follows that link.
+accessor and no expiry. The namespace that issued the token (its home) lists the shadow as the child
+`<key>.<namespace id>`, and revocation follows that link.
 """
 
 import hmac

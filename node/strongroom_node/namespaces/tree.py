@@ -36,7 +36,7 @@ class NamespaceRuntime:
         self.mount_manager = MountManager(components, node.move_statuses)
         self.logins = LoginProcessor(components)
         self.periodic = PeriodicRunner(
-            components.mounts, components.router.get_route, is_on_hold=components.hold.is_held
+            components.mounts, components.router.get_route, is_on_hold=components.hold.is_on_hold
         )
         self.admission = None if components.namespace.is_root else TenantAdmission(node, lineage)
         self.pipeline = (
@@ -82,7 +82,7 @@ class NamespaceTree:
         self.open_max = OPEN_NAMESPACES_MAX
         self.opened_count = 0
         self._open_runtimes: OrderedDict[str, NamespaceRuntime] = OrderedDict()
-        self._declarations: list[Callable[[NamespaceRuntime], EngineType]] = []
+        self._engine_type_factories: list[Callable[[NamespaceRuntime], EngineType]] = []
         self._is_closed = False
 
     @property
@@ -90,10 +90,10 @@ class NamespaceTree:
         """Return the number of open namespaces other than root."""
         return len(self._open_runtimes)
 
-    def register(self, declare: Callable[[NamespaceRuntime], EngineType]) -> None:
+    def register(self, create_type: Callable[[NamespaceRuntime], EngineType]) -> None:
         """Register an engine type in every namespace, bound to its components. Call this before the first request."""
-        self._declarations.append(declare)
-        self.root.components.plugins.register(declare(self.root))
+        self._engine_type_factories.append(create_type)
+        self.root.components.plugins.register(create_type(self.root))
 
     def open(self, namespace_id: str) -> NamespaceRuntime:
         """Return a namespace, opening it if necessary. Raises NotFound or Sealed.
@@ -114,8 +114,8 @@ class NamespaceTree:
             raise build_not_found_error()
         self._evict_idle()
         runtime = self._open_runtimes[namespace_id] = NamespaceRuntime(self, lineage)
-        for declare in self._declarations:
-            runtime.components.plugins.register(declare(runtime))
+        for create_type in self._engine_type_factories:
+            runtime.components.plugins.register(create_type(runtime))
         self.opened_count += 1
         return runtime
 

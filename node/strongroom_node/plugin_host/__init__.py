@@ -1,1 +1,1 @@
-"""Runs plugins that were built with Vault's or OpenBao's Go SDK. Only `rpc.py` imports gRPC, when one starts."""
+"""Runs plugins that were built with Vault's or OpenBao's Go SDK. gRPC is imported only when a plugin starts."""

@@ -46,8 +46,8 @@ class _StartFailure(NamedTuple):
 
 
 @dataclass(slots=True)
-class _ProcessUsage:
-    """The instances in a process. `term` is the result of `get_term` at its start, or None if `inspect` started it."""
+class _ProcessState:
+    """A process's instances and state. `term` is `get_term()` at its start, or None if `inspect` started it."""
 
     term: Hashable | None
     is_shared: bool = False
@@ -75,7 +75,7 @@ class PluginHost:
         self.describe_cluster = describe_cluster
         self._get_term = get_term
         self._run_blocking = run_blocking
-        self._processes: dict[PluginProcess, _ProcessUsage] = {}
+        self._processes: dict[PluginProcess, _ProcessState] = {}
         self._failures: dict[PluginBinary, _StartFailure] = {}
         self._start_locks: WeakValueDictionary[PluginBinary, asyncio.Lock] = WeakValueDictionary()
         self._stop_count = 0
@@ -98,8 +98,8 @@ class PluginHost:
             term = self._get_term()
             if term is None:
                 raise NotActive("only the active node runs plugins")
-            for process, usage in self._processes.items():
-                if usage.is_shared and usage.term == term and process.binary == binary and process.is_running:
+            for process, state in self._processes.items():
+                if state.is_shared and state.term == term and process.binary == binary and process.is_running:
                     return self._create_instance(process, owner)
             failure = self._failures.get(binary)
             if failure is not None and (remaining_seconds := failure.retry_at - time.monotonic()) > 0:
@@ -117,7 +117,10 @@ class PluginHost:
             return self._create_instance(process, owner)
 
     async def inspect(self, binary: PluginBinary) -> PluginDescription:
-        """Run a plugin briefly to learn its kind and version. Without a `kind`, try each. Raises RequestError."""
+        """Run a plugin briefly to learn its kind and version. Raises RequestError.
+
+        If `binary.kind` is empty, the plugin is started as a backend and, if that fails, as a database plugin.
+        """
         from strongroom_node.plugin_host import backend_setup  # noqa: PLC0415 -- not needed without plugins
 
         if not binary.kind:
@@ -135,9 +138,9 @@ class PluginHost:
         """Close the selected instances and return their number. Their users get new processes, without a backoff."""
         self._reload_count += 1
         selected = []
-        for usage in self._processes.values():
-            if usage.term is not None and (instances := list(filter(select, usage.instances))):
-                usage.is_shared = False
+        for state in self._processes.values():
+            if state.term is not None and (instances := list(filter(select, state.instances))):
+                state.is_shared = False
                 selected += instances
         self._failures.clear()
         await asyncio.gather(*(instance.close() for instance in selected))
@@ -146,7 +149,7 @@ class PluginHost:
     async def stop_stale_processes(self) -> None:
         """Stop the processes that started in an earlier term."""
         term = self._get_term()
-        stale = [process for process, usage in self._processes.items() if usage.term not in {None, term}]
+        stale = [process for process, state in self._processes.items() if state.term not in {None, term}]
         await asyncio.gather(*(process.stop() for process in stale))
 
     async def stop_processes(self) -> None:
@@ -167,41 +170,41 @@ class PluginHost:
                 raise PluginUnavailable(binary.name, reason)
             process: PluginProcess = module.PluginProcess(binary, self._remove_process)
             process.spawn(executable.fileno(), self.settings.tmpdir)
-        usage = self._processes[process] = _ProcessUsage(term)
+        state = self._processes[process] = _ProcessState(term)
         try:
             await process.connect()
         except BaseException:
             await process.stop()
             raise
-        usage.connected_at = time.monotonic()
+        state.connected_at = time.monotonic()
         _log.info("plugin started", plugin=binary.name, version=binary.version, multiplexed=process.is_multiplexed)
         return process
 
     def _create_instance(self, process: "PluginProcess", owner: str) -> PluginInstance:
-        usage = self._processes[process]
+        state = self._processes[process]
         instance = PluginInstance(
             process,
             owner,
-            is_term_current=lambda: usage.term is None or usage.term == self._get_term(),
+            is_term_current=lambda: state.term is None or state.term == self._get_term(),
             release=self._release_instance,
         )
-        usage.instances.add(instance)
+        state.instances.add(instance)
         return instance
 
     async def _release_instance(self, instance: PluginInstance) -> None:
-        if (usage := self._processes.get(instance.process)) is not None:
-            usage.instances.discard(instance)
-            if not usage.instances:
+        if (state := self._processes.get(instance.process)) is not None:
+            state.instances.discard(instance)
+            if not state.instances:
                 await instance.process.stop()
 
     def _remove_process(self, process: "PluginProcess") -> None:
-        usage = self._processes.pop(process)
+        state = self._processes.pop(process)
         now = time.monotonic()
-        if usage.term is None or usage.connected_at is None:
+        if state.term is None or state.connected_at is None:
             return
         if not process.has_crashed:
             self._failures.pop(process.binary, None)
-        elif process.binary in self._failures and now - usage.connected_at < STABLE_UPTIME_SECONDS:
+        elif process.binary in self._failures and now - state.connected_at < STABLE_UPTIME_SECONDS:
             self._record_failure(process.binary, "the process has crashed repeatedly")
         else:
             self._failures[process.binary] = _StartFailure(0.0, now, "")

@@ -48,7 +48,7 @@ class PluginInstance:
 
     @property
     def is_alive(self) -> bool:
-        """Return whether the instance is usable. After a crash, a reload or a new term, it never is again."""
+        """Return whether the instance is usable. A crash, a reload or a new term makes it unusable for good."""
         return not self._is_closed and self.process.is_running and self._is_term_current()
 
     async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- expiry starts a health check
@@ -63,7 +63,10 @@ class PluginInstance:
         return self._service_id
 
     async def close(self) -> None:
-        """Let the plugin release the instance's resources. Closing the last one stops the process. Idempotent."""
+        """Let the plugin release the instance's resources. Idempotent.
+
+        Closing a process's last instance stops the process.
+        """
         if self._is_closed:
             return
         self._is_closed = True

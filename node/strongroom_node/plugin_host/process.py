@@ -195,7 +195,7 @@ class PluginProcess:
         return self._health_check
 
     async def _kill_unless_healthy(self, channel: PluginChannel) -> None:
-        """Kill the process if it fails a health check. One slow call is no reason: other mounts may share it."""
+        """Kill the process if it fails a health check. A slow call is not enough, as mounts may share the process."""
         try:
             async with asyncio.timeout(HEALTH_TIMEOUT_SECONDS):
                 await channel.call("/grpc.health.v1.Health/Check", TextMessage("plugin"), Empty)
@@ -208,7 +208,7 @@ class PluginProcess:
         address = f"{self._directory}/{service_id}.sock"
         server = CallbackServer(callbacks)
         try:
-            # An empty context, because every callback would inherit that of the current request.
+            # Use an empty context, because every callback would otherwise inherit the current request's context.
             await asyncio.create_task(server.start(address, self._server_tls), context=Context())
         except OSError as error:
             raise PluginUnavailable(self.binary.name, f"cannot listen for callbacks: {error.strerror}") from None
@@ -237,7 +237,7 @@ class PluginProcess:
     # --- shutdown
 
     async def stop(self) -> None:
-        """Shut the plugin down, kill it if it does not exit, and wait for that. Idempotent."""
+        """Shut the plugin down, kill it if necessary, and wait until it has exited. Idempotent."""
         was_running = self.is_running
         self.is_running = False
         self._is_stopping |= was_running or self._channel is None  # a process that has failed still counts as crashed

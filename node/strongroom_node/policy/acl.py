@@ -26,7 +26,7 @@ from strongroom_node.policy.capability import list_capabilities
 from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup, Policy, ResolvedRule
-from strongroom_node.policy.segments import EXACT, Entry
+from strongroom_node.policy.segments import EXACT, RuleMatch
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
@@ -35,7 +35,7 @@ from strongroom_node.sdk.request import LISTS, Operation
 
 ROOT_POLICY: Final = "root"
 
-INLINE_BYTES_MAX: Final = 400 << 10
+INLINE_COMPILE_BYTES_MAX: Final = 400 << 10
 """Larger rule tables are compiled on a thread. This is about 300 rules, which take up to 4 ms."""
 
 _ACL_BYTES: Final = 500
@@ -44,8 +44,8 @@ _DENIAL_BYTES_PER_CHARACTER: Final = 50
 _PARSED_BYTES_PER_CHARACTER: Final = 12
 """Measured memory sizes: an ACL, a `WildcardDenial` with its regular expression, a parsed policy with its text."""
 
-_ROOT: Final = Decision(allowed=True, is_root=True, sudo=True, granting_policies=(ROOT_POLICY,))
-_HELP: Final = Decision(allowed=True)
+_ROOT_DECISION: Final = Decision(allowed=True, is_root=True, sudo=True, granting_policies=(ROOT_POLICY,))
+_HELP_DECISION: Final = Decision(allowed=True)
 _NOT_ALLOWED: Final = Decision(allowed=False)
 _NO_DATA: Final[dict[str, Any]] = {}
 _NO_FIELDS: Final[dict[str, Field]] = {}
@@ -137,7 +137,7 @@ class ACL:
         if spelling in self._acls_by_spelling:
             return []
         size_bytes = self.own_bytes if spelling in self._shared.spellings else self.size_bytes
-        return [(self, spelling)] if size_bytes > INLINE_BYTES_MAX else []
+        return [(self, spelling)] if size_bytes > INLINE_COMPILE_BYTES_MAX else []
 
     def compile_spelling(self, spelling: Spelling) -> "ACL":
         """Compile the ACL for a spelling without caching anything, so that a thread can do it."""
@@ -171,7 +171,7 @@ class ACL:
         caller must deny the request unless the decision has `sudo` set.
         """
         if self.is_root:
-            return _ROOT
+            return _ROOT_DECISION
         permission = self._own_exact.get(path) or self._exact.get(path)
         if not self._can_use_fast_path or path[-1:] == "/" or path[:1] == "/":
             permission = self.find_permission(operation, path)
@@ -183,12 +183,12 @@ class ACL:
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:
-            return _HELP if operation is Operation.HELP else _NOT_ALLOWED
+            return _HELP_DECISION if operation is Operation.HELP else _NOT_ALLOWED
         cached_decision = permission.decisions.get(operation)
         if cached_decision is not None:
             return cached_decision
         if operation is Operation.HELP:
-            return _HELP
+            return _HELP_DECISION
         return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields)
 
     def _add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
@@ -230,7 +230,7 @@ class ACL:
             entry = _choose_list_rule(entry, self._match_rule(path[:-1]))
         return None if entry is None else entry[1]
 
-    def _match_rule(self, path: str) -> Entry | None:
+    def _match_rule(self, path: str) -> RuleMatch | None:
         """Return the rule that matches the path as given, with its priority."""
         exact = self._own_exact.get(path) or self._exact.get(path)
         entry = self._match_wildcard(path) if exact is None else (EXACT, exact)
@@ -240,7 +240,7 @@ class ACL:
                 entry = priority, denial.permission
         return entry
 
-    def _match_wildcard(self, path: str) -> Entry | None:
+    def _match_wildcard(self, path: str) -> RuleMatch | None:
         shared = self._shared.match_wildcard(path)
         own = None if self._own_wildcards is None else self._own_wildcards.match_wildcard(path)
         return own if own is not None and (shared is None or own[0] >= shared[0]) else shared
@@ -291,7 +291,7 @@ def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[
     return ACL(shared, own, denials, conditional=conditional or _NO_CONDITIONAL_ACLS)
 
 
-def _choose_list_rule(with_slash: Entry | None, without_slash: Entry | None) -> Entry | None:
+def _choose_list_rule(with_slash: RuleMatch | None, without_slash: RuleMatch | None) -> RuleMatch | None:
     """Choose the rule that decides a LIST: the one for the path with its trailing slash, or the one without."""
     if with_slash is None or without_slash is None:
         return with_slash or without_slash
@@ -304,7 +304,7 @@ ROOT: Final = ACL(_EMPTY_TABLE, is_root=True)
 """The rules of the policy `root`, which allows everything."""
 
 NO_RULES: Final = ACL(_EMPTY_TABLE)
-"""The rules of a token outside its home namespace and that namespace's descendants."""
+"""The empty ACL of a token that is used outside the namespace that issued it and that namespace's descendants."""
 
 
 class PolicySet:

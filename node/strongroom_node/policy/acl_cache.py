@@ -149,7 +149,7 @@ class ACLCache:
                 return acl
 
     def _load_set(self, names: tuple[str, ...], generation: int, *, inline: bool) -> _CachedSet:
-        """Return the current set for a list of names. A new one is cached together with its first ACL."""
+        """Return the current policy set for a list of names. A new set is cached only once its first ACL is added."""
         existing = self._existing_names.get(names)
         if existing is not None and existing[0] == generation:
             cached = self._sets.get(existing[1])

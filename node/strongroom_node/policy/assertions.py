@@ -124,7 +124,7 @@ def _list_api_prefix_warnings(tests: list[_Test], policies: Mapping[str, Policy]
 
 
 def _find_violating_query(acl: ACL, query: Query, expected: str) -> Query | None:
-    """Return the first operation with the wrong decision: a denied write must be denied as create and as update."""
+    """Return the query for the first operation with an unexpected decision. A write is both create and update."""
     for operation in query.operations:
         decision = decide(acl, query, operation)
         outcomes = {
@@ -146,7 +146,7 @@ def _parse_files(files: Mapping[str, str]) -> tuple[dict[str, Policy], list[_Tes
         name = file.replace("\\", "/").rpartition("/")[2].lower().removesuffix(".hcl").removesuffix(".json")
         try:
             tree = hcl.parse(text)
-            if tree.named("test"):
+            if tree.find_all("test"):
                 tests += _parse_tests(file, tree)
             elif name in policies or name in IMMUTABLE:
                 origin = f"in {policy_files[name]}" if name in policies else "as a built-in policy"
@@ -162,7 +162,7 @@ def _parse_policy_file(file: str, name: str, text: str, tree: hcl.ObjectValue) -
     try:
         return parse_policy(name, text)
     except PolicyInvalid as error:
-        if tree.named("path"):
+        if tree.find_all("path"):
             raise
         raise TestsInvalid(f"{file} is neither a policy nor a test: {error}") from None
 

@@ -108,7 +108,10 @@ path "*" {
     capabilities = ["deny"]
 }
 """
-"""The text that replaces a policy which a takeover cannot convert. Its deny rule wins even over more specific rules."""
+"""The text that replaces a policy which a takeover (an offline migration from Vault) cannot convert.
+
+Its deny rule wins even over more specific rules.
+"""
 
 BUILTIN_TEXTS: Final = {
     "default": DEFAULT_TEXT,

@@ -23,7 +23,7 @@ _IDENTITY_KEYS: Final = frozenset({"group_names", "group_ids", "approvals"})
 _CONTROLLED_BITS: Final = {
     **{name: bit for name, bit in capability.BITS.items() if name != "deny"},
     "write": capability.CREATE | capability.UPDATE | capability.PATCH,
-    "sudo": capability.ALL,  # no operation has this name, so it would otherwise control nothing
+    "sudo": capability.ALL,  # `sudo` is not an operation, so the factor would otherwise never apply
 }
 
 
@@ -46,7 +46,7 @@ def parse_control_group(body: hcl.ObjectValue) -> ControlGroup | None:
 
 
 def _read_value(body: hcl.ObjectValue, key: str) -> Any:
-    return hcl.to_plain(hcl.ObjectValue(body.named(key), body.offset, body.source)).get(key)
+    return hcl.to_plain(hcl.ObjectValue(body.find_all(key), body.offset, body.source)).get(key)
 
 
 def _parse_group(stanza: dict[str, Any]) -> ControlGroup:

@@ -106,7 +106,7 @@ def decide(acl: ACL, query: Query, operation: Operation) -> Decision:
 
 
 def apply_grant(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
-    """If the ACL grants a query, with or without conditions, return the explanation with that outcome."""
+    """Return the explanation, changed to a grant if the ACL grants the query with or without conditions."""
     decisions = [decide(acl, query, operation) for operation in query.operations]
     if not all(decision.allowed or decision.is_conditional for decision in decisions):
         return explanation
@@ -239,11 +239,11 @@ def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiri
 
     Such a rule replaces the wildcard rule that decides now. It therefore repeats that rule's capabilities, so that the
     caller loses nothing, and its constraints and expiration, so that the caller gains nothing else. A rule for `a` also
-    takes over the listing of `a/` from a rule for `a/*`; a second rule, for `a/`, then preserves that decision.
+    overrides a rule for `a/*` when `a/` is listed, so a second rule, for `a/`, preserves the LIST decision.
     """
     path = query.canonicalize(query.path)
     if permission is not None and acl.find_permission(Operation.READ, path) is not permission:
-        path = path.removesuffix("/")  # a LIST that the rule for the path without the slash decides
+        path = path.removesuffix("/")  # this LIST is decided by the rule for the path without the slash
     if not is_literal_pattern(path) or acl.find_conditional_permissions(Operation.LIST, path.removesuffix("/") + "/"):
         return ""
     base = permission or Permission()

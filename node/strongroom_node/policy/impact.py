@@ -56,7 +56,7 @@ def _collect_conditions(acl: ACL, query: Query) -> set[object]:
 def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -> Effect | None:
     """Return the effect of a policy change on a query that has one operation, or None if nothing changes.
 
-    `was_allowed` is the recorded decision. It is used as the old decision if that depends on constraints. A new
+    `was_allowed` is the recorded decision. It is used if the old ACL's decision depends on constraints. A new
     need for approval or MFA counts as a denial, because the request no longer succeeds as it was sent.
     """
     old, new = (decide_without_parameters(acl, query, query.operations[0]) for acl in (before, after))

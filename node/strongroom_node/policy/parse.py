@@ -87,7 +87,7 @@ def _check_keys(tree: hcl.ObjectValue, valid_keys: frozenset[str], prefix: str =
 
 
 def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectValue, int]]:
-    for item in tree.named("path"):
+    for item in tree.find_all("path"):
         value = item.value
         if isinstance(value, hcl.ObjectValue):
             continue
@@ -184,7 +184,7 @@ def _parse_string(value: hcl.Value | None, name: str) -> str:
 
 
 def _parse_strings(body: hcl.ObjectValue, name: str) -> Iterator[str]:
-    for item in body.named(name):
+    for item in body.find_all(name):
         if not isinstance(item.value, hcl.ListValue):
             raise _ParseError(f"At {item.value.position}: {name} must be a list of strings")
         for part in item.value.items:
@@ -193,7 +193,7 @@ def _parse_strings(body: hcl.ObjectValue, name: str) -> Iterator[str]:
 
 def _parse_parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, ...]]:
     parameters: dict[str, list[Any]] = {}
-    for item in body.named(name):
+    for item in body.find_all(name):
         if not isinstance(item.value, hcl.ObjectValue):
             raise _ParseError(f"At {item.value.position}: {name} must be an object")
         for entry in item.value.items:

@@ -79,7 +79,7 @@ def _find_errors(policy: PasswordPolicy) -> Iterator[str]:
 
 
 def _parse_rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
-    for item in tree.named("rule"):
+    for item in tree.find_all("rule"):
         if isinstance(item.value, hcl.Literal):
             raise hcl.HCLError(item.value.position, 'rule must be a block, such as rule "charset" { ... }')
     for block in hcl.blocks(tree, "rule"):

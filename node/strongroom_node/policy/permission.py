@@ -38,17 +38,17 @@ class Decision:
     page_limit: int = 0
     """For LIST and SCAN: the maximum number of keys in the response; 0 for no limit."""
     granting_namespaces: tuple[Namespace, ...] = ()
-    """The namespace of each granting policy; empty if all belong to the token's home."""
+    """The namespace of each granting policy; empty if all belong to the token's own namespace."""
     event_types: tuple[str, ...] = ()
     """The patterns of the event types that the caller may subscribe to on the path."""
     control_groups: tuple[ControlGroup, ...] = ()
     """The approvals that the request needs. Each group has only the factors that control the operation."""
     control_group_namespaces: tuple[Namespace, ...] = ()
-    """The namespace of the policy of each control group; empty if all belong to the token's home."""
+    """The namespace of the policy of each control group; empty if all belong to the token's own namespace."""
     mfa_methods: tuple[str, ...] = ()
     """The MFA methods that the request must pass."""
     mfa_namespaces: tuple[Namespace, ...] = ()
-    """The namespace of the policy of each MFA method; empty if all belong to the token's home."""
+    """The namespace of the policy of each MFA method; empty if all belong to the token's own namespace."""
 
     @property
     def is_conditional(self) -> bool:
@@ -135,7 +135,7 @@ class Permission:
     def select_control_groups(self, operation: Operation) -> list[ControlGroup]:
         """Return the control groups of an operation, with only the factors that control it.
 
-        A factor that controls a granted `sudo` applies to every operation, as any of them may use it.
+        If the rule grants `sudo`, a factor that controls `sudo` applies to every operation, since any may need `sudo`.
         """
         bits = capability.REQUIRED[operation] | self.bits & capability.SUDO
         return [

@@ -86,4 +86,4 @@ class Policy:
     rules: tuple[PathRule, ...]
     text: str = field(default="", repr=False)
     warnings: tuple[str, ...] = ()
-    """Warnings for the policy's author about rules that do not mean what they do in Vault."""
+    """Warnings for the policy's author about rules that behave differently than in Vault."""

@@ -16,28 +16,29 @@ Priority: TypeAlias = tuple[int, bool, int, int, bytes]
 It holds the offset of the first wildcard, whether there is no trailing `*`, the negated count of `+`, the length and
 the pattern. Offsets and lengths are in UTF-8 bytes.
 """
-Entry: TypeAlias = tuple[Priority, Permission]
+RuleMatch: TypeAlias = tuple[Priority, Permission]
+"""A rule as a path lookup returns it: its priority and its permission."""
 
 EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
 """The priority of a rule without wildcards."""
 
 BLOCK_RULES: Final = 4096
-"""The maximum number of rules per `_Block`. Each distinct segment has a bit set, so a block's memory is quadratic."""
+"""The maximum number of rules per `_Block`. Each distinct segment has a bitset, so a block's memory is quadratic."""
 
 _LEVEL_BYTES: Final = 300
 _SEGMENT_BYTES: Final = 200
-"""The measured memory of one `_Level`, and of one of its dictionary entries without its set."""
+"""The measured memory of one `_Level`, and of one of its dictionary entries without its bitset."""
 
 
 class _Rule(NamedTuple):
-    entry: Entry
+    entry: RuleMatch
     segments: list[str]
     tail: str | None
     """For a rule that ends in `*`: the start of the segment that follows `segments`."""
 
 
 class _Level:
-    """The rules for one segment position, as bit sets keyed by the segment that they match."""
+    """The rules for one segment position, as bitsets keyed by the segment that they match."""
 
     __slots__ = ("literals", "non_uniform", "tail_lengths", "tails", "terminal", "wildcards")
 
@@ -111,7 +112,7 @@ class _Block:
                 break
         return candidates, matched
 
-    def match(self, segments: list[str]) -> Entry | None:
+    def match(self, segments: list[str]) -> RuleMatch | None:
         candidates, matched = self._match_segments(segments)
         if candidates:
             matched |= candidates & self.levels[len(segments)].terminal
@@ -139,7 +140,7 @@ class SegmentRules:
         self._first_segments = None if "+" in first_segments else first_segments
         self.size_bytes = sum(level.estimate_bytes() for block in self._blocks for level in block.levels)
 
-    def match(self, path: str) -> Entry | None:
+    def match(self, path: str) -> RuleMatch | None:
         """Return the matching rule with the highest priority."""
         if self._first_segments is not None and path.partition("/")[0] not in self._first_segments:
             return None

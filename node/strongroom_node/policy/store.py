@@ -40,7 +40,7 @@ PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
 """The maximum length of a password policy, which may be parsed for each password. It is 1,000 times the typical one."""
 
 _CONDITIONS_FORMAT: Final = 4
-"""The format that introduced conditions. Older nodes ignore them, and would grant the access unconditionally."""
+"""The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
 
 _BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
 
@@ -61,7 +61,7 @@ class PolicyStore:
         """Set up the store, which loads policies on demand. `now` returns Unix seconds.
 
         Without `has_root`, the policy `root` does not exist, so a token that names it gains nothing. `offload` parses
-        and compiles large policies. `tenant` is charged for the cached ACLs.
+        and compiles large policies. The cached ACLs count against the cache share of `tenant`.
         """
         self._has_root = has_root
         self._now = now
@@ -78,7 +78,7 @@ class PolicyStore:
     # --- ACL policies ---------------------------------------------------------------------------------
 
     async def ensure_defaults(self) -> None:
-        """Write the default policy if it was never written, so that a later version does not change it."""
+        """Write the default policy if it was never written, so that an upgrade does not change it."""
         if self._view.get("default") is None:
             await self._put_policy("default", DEFAULT_TEXT)
 
@@ -96,7 +96,7 @@ class PolicyStore:
         return _read_policy(self._view, name, has_root=self._has_root)
 
     def get_index(self, name: str) -> int:
-        """Return the index of a policy's last change, or 0 if it is not stored."""
+        """Return the Raft index of a policy's last change, or 0 if it is not stored."""
         return self._view.index_of(name.lower())
 
     async def write(self, name: str, text: str) -> Policy:

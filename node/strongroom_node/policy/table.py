@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.policy.permission import Permission
 from strongroom_node.policy.rules import ResolvedRule
-from strongroom_node.policy.segments import Entry, SegmentRules
+from strongroom_node.policy.segments import RuleMatch, SegmentRules
 from strongroom_node.sdk.names.spelling import Spelling
 
 _DEFAULT_POLICY: Final = "default"
@@ -109,7 +109,7 @@ class RuleTable:
         """Return whether any rule has a wildcard."""
         return len(self.exact) < len(self._patterns)
 
-    def match_wildcard(self, path: str) -> Entry | None:
+    def match_wildcard(self, path: str) -> RuleMatch | None:
         """Return the matching wildcard rule with the highest priority."""
         index = self._find_longest_prefix(path)
         segment = None if self._segments is None else self._segments.match(path)
@@ -172,7 +172,7 @@ def _is_segment_pattern(path: str) -> bool:
     return path == "+" or "/+" in path or path.startswith("+/")
 
 
-def _build_prefix_entry(path: str, permission: Permission) -> Entry:
+def _build_prefix_entry(path: str, permission: Permission) -> RuleMatch:
     encoded = path.encode()
     return (len(encoded), False, 0, len(encoded), encoded), permission
 

@@ -29,7 +29,7 @@ class SecretFilter:
     def __init__(
         self, acl: ACL, mount_path: str, *, is_versioned: bool, start: str = "", needs_all_listings: bool = False
     ) -> None:
-        """Set up the filter for a mount, whose path ends with a slash. `start` is the folder that the caller named.
+        """Set up the filter for a mount, whose path ends with a slash. `start` is the folder that the caller requested.
 
         With `needs_all_listings`, a secret is visible only if the caller could walk to it from `start` by listing.
         """
@@ -44,7 +44,7 @@ class SecretFilter:
     def check(self, name: str) -> Visibility:
         """Return the visibility of a secret that a scan has found.
 
-        Only `list` on the folder shows the name: `read` without `list` is meant for names that the caller was given.
+        The name is visible only with `list` on its folder. `read` alone is meant for names the caller already knows.
         """
         folder = get_folder(name)
         if folder != self._folder:  # names arrive sorted, so one cached folder is enough
@@ -58,7 +58,7 @@ class SecretFilter:
         return self._check_read(name) if self._folder_visibility is None else self._folder_visibility
 
     def check_named(self, name: str) -> Visibility:
-        """Return the visibility of a secret that the caller has named, for which `read` is enough."""
+        """Return the visibility of a secret that the caller requested by name, for which `read` is enough."""
         visibility = self._check_read(name)
         is_unlisted = visibility is Visibility.NAME and not self._may_list(get_folder(name))
         return Visibility.HIDDEN if is_unlisted else visibility

@@ -13,7 +13,7 @@ from strongroom_storage.process_memory import load_libc, set_process_option
 _PR_SET_PDEATHSIG: Final = 1
 
 FILES_RESERVED: Final = 192
-"""File descriptors reserved for storage, logs, the cluster and libraries. If the journal gets none, the node exits."""
+"""Descriptors reserved for storage, logs, the cluster and libraries. A node exits if it cannot open its journal."""
 
 _CONNECTIONS_MIN: Final = 16
 

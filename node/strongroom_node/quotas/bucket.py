@@ -11,10 +11,10 @@ import msgspec
 BUCKET_COUNT: Final = 1 << 17
 """The number of buckets. Two clients that collide reset each other's count, which can only favor them."""
 
-_WINDOW: Final = Struct("=Qddd")
+_BUCKET_LAYOUT: Final = Struct("=Qddd")
 """The layout of a bucket: hash of client and quota, window start, request count, block expiry. Times are in seconds."""
 
-TABLE_BYTES: Final = BUCKET_COUNT * _WINDOW.size
+TABLE_BYTES: Final = BUCKET_COUNT * _BUCKET_LAYOUT.size
 
 
 class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,14 +65,14 @@ class RateLimits:
         target = rule.role.lower(), rule.path
         self._by_target.setdefault(target, {})[rule.name] = rule
         self._select_rule(*target)
-        self._count_glob(rule.path, 1)
+        self._update_glob_count(rule.path, 1)
 
     def remove(self, rule: RateLimit) -> None:
         """Remove a rule that was added."""
         target = rule.role.lower(), rule.path
         del self._by_target[target][rule.name]
         self._select_rule(*target)
-        self._count_glob(rule.path, -1)
+        self._update_glob_count(rule.path, -1)
 
     def find_duplicate(self, rule: RateLimit) -> RateLimit | None:
         """Return a rule with another name that has the same role and path."""
@@ -88,11 +88,11 @@ class RateLimits:
         if role and not self._by_role[role]:
             del self._by_role[role]
 
-    def _count_glob(self, path: str, difference: int) -> None:
+    def _update_glob_count(self, path: str, delta: int) -> None:
         if not path.endswith("*"):
             return
         length = len(path) - 1
-        self._glob_counts[length] += difference
+        self._glob_counts[length] += delta
         if self._glob_counts[length] in {0, 1}:
             self._glob_lengths = sorted(+self._glob_counts, reverse=True)
 
@@ -149,8 +149,8 @@ class RateLimitBuckets:
         """Count one request of `client` under `rule`."""
         name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
         client_hash = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
-        offset = client_hash % BUCKET_COUNT * _WINDOW.size
-        stored_hash, window_start, request_count, blocked_until = _WINDOW.unpack_from(self._table, offset)
+        offset = client_hash % BUCKET_COUNT * _BUCKET_LAYOUT.size
+        stored_hash, window_start, request_count, blocked_until = _BUCKET_LAYOUT.unpack_from(self._table, offset)
         if stored_hash != client_hash:
             window_start, request_count, blocked_until = now, 0.0, 0.0
         if now >= window_start + rule.interval or now < window_start:
@@ -162,5 +162,5 @@ class RateLimitBuckets:
             retry_after = max(window_start + rule.interval, blocked_until) - now
         else:
             request_count, blocked_until, retry_after = request_count + 1.0, 0.0, 0.0
-        _WINDOW.pack_into(self._table, offset, client_hash, window_start, request_count, blocked_until)
+        _BUCKET_LAYOUT.pack_into(self._table, offset, client_hash, window_start, request_count, blocked_until)
         return RateLimitDecision(allowed=not retry_after, retry_after_seconds=retry_after)

@@ -21,7 +21,7 @@ EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/healt
 _RULES_PREFIX: Final = "rate-limit/"
 _CHANGES_KEY: Final = "changes"
 _CHANGES_FORMAT: Final = 4
-"""The format that introduced the `QuotaChanges` record. Older nodes change rules without updating it."""
+"""The storage format that introduced the `QuotaChanges` record. Older nodes change rules without updating it."""
 _CHANGED_NAMES_MAX: Final = 64
 """The maximum number of names in `QuotaChanges`, which is several times Terraform's default parallelism.
 
@@ -98,7 +98,7 @@ class QuotaStore:
         self._view = barrier.view("sys/quota/")
         self._now = now
         self._generation = -1
-        self._replacements = -1
+        self._store_replacement_count = -1
         self._change_count: int | None = None
         self._rules: dict[str, DecodedRecord[RateLimit]] = {}
         """The rules by name. A record's index is part of its bucket keys, so rewriting a rule resets its counts."""
@@ -142,15 +142,15 @@ class QuotaStore:
                 self._reload_rule(name)
         value = self._view.get("config")
         self._config = QuotaConfig() if value is None else msgspec.msgpack.decode(value, type=QuotaConfig)
-        self._generation, self._replacements = generation, self._barrier.keys.replacements
+        self._generation, self._store_replacement_count = generation, self._barrier.keys.store_replacement_count
         self._change_count = None if changes is None else changes.count
 
     def _list_changed_names(self, changes: QuotaChanges, generation: int) -> tuple[str, ...] | None:
         """Return the names that changed since the last load, or None if `changes` does not have them all."""
-        if self._change_count is None or self._replacements != self._barrier.keys.replacements:
+        if self._change_count is None or self._store_replacement_count != self._barrier.keys.store_replacement_count:
             return None
         new_count = changes.count - self._change_count
-        # A generation can cover several changes. More generations than changes reveal a write through `sys/raw`.
+        # One generation can cover several changes. If there are more generations than changes, `sys/raw` wrote a key.
         return (
             changes.names[-new_count:] if 0 < generation - self._generation <= new_count <= _CHANGED_NAMES_MAX else None
         )
@@ -160,7 +160,9 @@ class QuotaStore:
             self._limits.remove(old_record.value)
         if (packed := self._view.get(_RULES_PREFIX + name)) is not None:
             rule = _decode_rate_limit(packed)
-            self._rules[name] = DecodedRecord(self._replacements, self._view.index_of(_RULES_PREFIX + name), rule)
+            self._rules[name] = DecodedRecord(
+                self._store_replacement_count, self._view.index_of(_RULES_PREFIX + name), rule
+            )
             self._limits.add(rule)
 
     async def put(self, rule: RateLimit) -> None:

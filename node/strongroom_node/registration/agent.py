@@ -25,7 +25,7 @@ class ConsulRequestFailed(Exception):
 class ConsulAgent:
     """The agent's address and credentials. `token_file` is read for each request, so the token can be rotated."""
 
-    base: str
+    base_url: str
     token: str = field(default="", repr=False)
     tls: ssl.SSLContext | None = None
     token_file: str = ""
@@ -51,9 +51,9 @@ class ConsulAgent:
         bytes_max: int = web.RESPONSE_BYTES_MAX,
     ) -> web.WebResponse:
         """Send a request, using `client` if given. Raises ConsulRequestFailed unless the response has status 200."""
-        token, address = self.token or self._read_token(), self.unix_socket or self.base
+        token, address = self.token or self._read_token(), self.unix_socket or self.base_url
         headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": token} if token else {})
-        url = f"{self.base}/v1/{path}"
+        url = f"{self.base_url}/v1/{path}"
         try:
             response = await (client or web).send_request(
                 method,
@@ -92,9 +92,9 @@ def create_consul_agent(settings: Mapping[str, Any], environ: Mapping[str, str])
         return ConsulAgent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
     has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
     scheme = "https" if has_tls else settings.get("scheme") or "http"
-    base = web.parse_base_url(address if "://" in address else f"{scheme}://{address}")
+    base_url = web.parse_base_url(address if "://" in address else f"{scheme}://{address}")
     return ConsulAgent(
-        base, token, _build_tls_context(settings, environ) if base.startswith("https:") else None, token_file
+        base_url, token, _build_tls_context(settings, environ) if base_url.startswith("https:") else None, token_file
     )
 
 

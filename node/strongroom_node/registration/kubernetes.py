@@ -25,10 +25,10 @@ class KubernetesRegistration:
 
     renew_interval_seconds = RENEW_INTERVAL_SECONDS
 
-    def __init__(self, base: str, path: str, version: str, directory: Path) -> None:
-        self._url = base + path
+    def __init__(self, base_url: str, path: str, version: str, service_account_directory: Path) -> None:
+        self._url = base_url + path
         self._version = _INVALID_LABEL_CHARACTERS.sub("-", version)[:63].strip("-._")
-        self._directory = directory
+        self._service_account_directory = service_account_directory
 
     async def publish(self, state: ServiceState) -> None:
         """Set the pod's labels to the node's state. Raises PublishFailed."""
@@ -50,11 +50,12 @@ class KubernetesRegistration:
         """Send a merge patch, which also works for a pod that has no labels yet."""
         changes = {"metadata": {"labels": {name: str(value).lower() for name, value in labels.items()}}}
         try:
-            token, ca = ((self._directory / name).read_text().strip() for name in ("token", "ca.crt"))
+            token, ca = ((self._service_account_directory / name).read_text().strip() for name in ("token", "ca.crt"))
             tls = web.create_tls_context(ca) if self._url.startswith("https:") else None
         except (OSError, ValueError) as error:
             raise PublishFailed(
-                f"cannot load the service account token and CA certificate from {self._directory}: {error}"
+                f"cannot load the service account token and CA certificate from "
+                f"{self._service_account_directory}: {error}"
             ) from error
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
@@ -89,6 +90,6 @@ def create_registration(
     host, port = environ.get("KUBERNETES_SERVICE_HOST", ""), environ.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
         raise ValueError("KUBERNETES_SERVICE_HOST is not set, so this process is not running in a pod")
-    base = web.parse_base_url(f"https://{f'[{host}]' if ':' in host else host}:{port}")
+    base_url = web.parse_base_url(f"https://{f'[{host}]' if ':' in host else host}:{port}")
     path = f"/api/v1/namespaces/{names['namespace']}/pods/{names['pod_name']}"
-    return KubernetesRegistration(base, path, endpoint.version, directory)
+    return KubernetesRegistration(base_url, path, endpoint.version, directory)

@@ -1,4 +1,4 @@
-"""`ha_storage "consul"`: a lock that selects which node may try to lead. The log's terms alone determine the leader.
+"""`ha_storage "consul"`: only the holder of a Consul lock campaigns for leadership. The log still decides who leads.
 
 Source: developer.hashicorp.com/consul/api-docs/session, and "Blocking queries". A session that is not renewed expires
 after its TTL, or up to twice that. Only then can another node acquire its lock.
@@ -56,10 +56,10 @@ def should_release_lock(held_seconds: float, *, was_leader: bool, is_leading: bo
     return not is_leading and (was_leader or held_seconds > LEADERSHIP_TIMEOUT_SECONDS)
 
 
-def _decode_response(response_body: bytes, kind: type[T]) -> T:
+def _decode_response(response_body: bytes, response_type: type[T]) -> T:
     """Decode a response. Raises ConsulRequestFailed if it is not from Consul, such as a proxy's error page."""
     try:
-        return msgspec.json.decode(response_body, type=kind)
+        return msgspec.json.decode(response_body, type=response_type)
     except JSON_ERRORS as error:
         raise ConsulRequestFailed("the response is not a valid Consul response") from error
 
@@ -78,7 +78,7 @@ class ConsulLock:
         """Initialize the lock. `holder` is stored in the key for operators to see."""
         self.is_held = False
         self._agent = agent
-        self._key = f"kv/{quote(key)}"
+        self._key_path = f"kv/{quote(key)}"
         self._holder = holder
         self._is_leading = is_leading
         self._session_ttl_seconds = session_ttl_seconds
@@ -130,7 +130,7 @@ class ConsulLock:
             }
             self._session = _decode_response(await self._agent.put("session/create", session_settings), _Session).id
         acquire_response = await self._agent.put(
-            f"{self._key}?acquire={self._session}&flags={LOCK_FLAGS}", {"holder": self._holder}
+            f"{self._key_path}?acquire={self._session}&flags={LOCK_FLAGS}", {"holder": self._holder}
         )
         if acquire_response.strip() == b"true":
             await self._hold_lock()
@@ -139,10 +139,10 @@ class ConsulLock:
 
     async def _wait_for_release(self) -> None:
         """Wait until the lock changes or this node's session is due for renewal, then renew the session."""
-        lock_entry = next(iter(_decode_response(await self._agent.get(self._key), list[_Key])), _Key())
+        lock_entry = next(iter(_decode_response(await self._agent.get(self._key_path), list[_Key])), _Key())
         if lock_entry.session:
             wait_seconds = self._session_ttl_seconds / 3
-            await self._agent.get(f"{self._key}?index={lock_entry.index}&wait={wait_seconds:g}s", wait_seconds)
+            await self._agent.get(f"{self._key_path}?index={lock_entry.index}&wait={wait_seconds:g}s", wait_seconds)
         else:
             await asyncio.sleep(POLL_INTERVAL_SECONDS)  # the lock delay after an expired session
         await self._renew_session()
@@ -159,7 +159,7 @@ class ConsulLock:
                 await self._renew_session()
                 renewed_at = clock()
         self.is_held = False
-        await self._agent.put(f"{self._key}?release={self._session}&flags={LOCK_FLAGS}")
+        await self._agent.put(f"{self._key_path}?release={self._session}&flags={LOCK_FLAGS}")
         _log.info("consul lock released")
         await asyncio.sleep(REACQUIRE_DELAY_SECONDS)
 

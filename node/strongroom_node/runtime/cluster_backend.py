@@ -43,7 +43,7 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def peers(self) -> PeerHandlers | None:
+    def peer_handlers(self) -> PeerHandlers | None:
         """Return the handlers for peer messages, or None if there are no peers."""
         ...
 
@@ -143,7 +143,7 @@ class StandaloneBackend:
 
     node_id = ""
     gateway = None
-    peers = None
+    peer_handlers = None
     snapshot_services = None
     drill_cluster = None
     joiner = None

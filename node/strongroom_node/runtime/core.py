@@ -130,7 +130,7 @@ class Core:
         )
 
     def _get_plugin_term(self) -> tuple[int, int] | None:
-        """Return the active term and the era, or None unless this is the primary's active node."""
+        """Return the term and the era (a count of state replacements), or None except on the primary's active node."""
         if not self.is_active or self.store.barrier.fence.prefixes is not None:
             return None
         return (0 if self.cluster.gateway is None else self.cluster.gateway.active_term), self.store.log.era
@@ -159,7 +159,7 @@ class Core:
             self.replication.gate,
             self.store.log,
             create_gateway=create_gateway,
-            list_other_requests=self.host.in_flight,
+            list_other_process_requests=self.host.list_worker_requests,
         )
 
     def _create_seal_manager(self, seal: Seal, old_seal: Seal | None) -> SealManager:
@@ -271,7 +271,7 @@ class Core:
         await self.cluster.on_became_active()
         await self.replication.on_became_active()
         if self.replication.store.state.is_secondary:
-            self._sync_resend_deadline = math.inf  # a promotion may lose changes that were already synced
+            self._sync_resend_deadline = math.inf  # a promoted site may lack changes that secret sync already sent
         else:
             await self._start_primary_duties()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
@@ -298,7 +298,7 @@ class Core:
         if self.now() < self._sync_resend_deadline:
             self.duties.start("sync resend", self._resend_synced_secrets)
         if self.drills is not None:
-            self.duties.start("drill expiry", self.drills.expire)
+            self.duties.start("drill expiry", self.drills.run_expiry_loop)
 
     def ensure_duty(self, name: str, loop: Loop) -> None:
         """Start a duty of the active node, unless it is running."""
@@ -333,7 +333,7 @@ class Core:
             await asyncio.sleep(MAINTENANCE_INTERVAL_SECONDS)
 
     async def _build_rotation_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Return the records that replace, along with the root key, every secret that a former member could know."""
+        """Return the records to commit with a new root key. They rotate every secret that a former member may know."""
         if self.replication.store.state.is_secondary:  # the other secrets are shared, and the primary replaces them
             return await self.cluster.distribute_root_key(root_key)
         return {

@@ -48,7 +48,7 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
     try:
         status = core.components.barrier.keyring.status()
         mounts = core.components.mounts.all()
-        is_on_hold = core.components.hold.is_held()
+        is_on_hold = core.components.hold.is_on_hold()
     except StorageError:  # the node was sealed meanwhile
         return
     yield MetricReading("core.on_hold", 1.0 if is_on_hold else 0.0)
@@ -78,7 +78,7 @@ def _build_connection_labels(configured: "ConfiguredSystem") -> Labels:
 
 
 class UsageCollector:
-    """The background task that closes metric intervals and periodically refreshes the usage gauges."""
+    """The background task that ends each aggregation interval of the metrics, and refreshes the usage gauges."""
 
     def __init__(self, core: "Core", metrics: Metrics) -> None:
         """Set up the task without starting it."""
@@ -86,7 +86,7 @@ class UsageCollector:
         self._metrics = metrics
 
     async def run(self) -> None:
-        """Close intervals and schedule usage scans until canceled."""
+        """End each aggregation interval and schedule usage scans, until canceled."""
         period = self._metrics.settings.usage_period_seconds
         next_scan_at = 0.0
         await asyncio.sleep(FIRST_SCAN_DELAY_SECONDS)
@@ -121,7 +121,7 @@ class UsageCollector:
         yield MetricReading("expire.num_irrevocable_leases", await count_keys(leases, "irrevocable"))
         yield MetricReading("identity.num_entities", await count_keys(barrier.view("identity/"), "entity/id"))
         settings = self._metrics.settings
-        histogram = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_buckets)
+        histogram = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_bucket_count)
         async for keys in iter_key_pages(leases, "due"):
             histogram.add(keys)
         for reading in histogram.readings():

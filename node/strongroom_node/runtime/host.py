@@ -33,9 +33,9 @@ class HostServices:
     audit_restrictions: DeviceRestrictions = field(default_factory=DeviceRestrictions)
     unsealed_loops: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
     """Loops that run while the node is unsealed."""
-    in_flight: Callable[[], dict[str, Any]] = dict
+    list_worker_requests: Callable[[], dict[str, Any]] = dict
     """Returns the in-flight requests of the node's other processes."""
-    log_levels: Callable[[], dict[str, str]] = dict
+    get_log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _ignore_log_level
     """Sets a log level. Takes the level ("" for the configured one) and a logger name ("" for all loggers)."""
     follow_log: Callable[[str, str], ChunkedBody] = _reject_follow_log

@@ -32,8 +32,9 @@ class InlineAuthenticator:
         self._boundary = namespaces.boundary
 
     async def handle(self, request: Request) -> Response | None:
-        """Log in, then handle the request. Raises RequestError, or NotActive if it must be forwarded as a whole."""
-        route, request.declaration = self._match(request)  # the gateway must see a path that it may not forward
+        """Log in, then handle the request. Raises RequestError, or NotActive if both must run on the active node."""
+        # The gateway reads `request.declaration` to recognize node-local paths, which it must not forward.
+        route, request.declaration = self._match(request)
         if route is not None and request.declaration is not None and _issues_token(route, request.declaration):
             raise BadRequest("requests with inline authentication cannot generate tokens")
         try:

@@ -20,16 +20,16 @@ from strongroom_node.sites.gate import SiteGate
 
 def build_request_path(
     namespaces: NamespaceTree,
-    site: SiteGate,
+    site_gate: SiteGate,
     log: OrderedLog,
     *,
     create_gateway: Callable[[GatewayHooks], Gateway | None],
-    list_other_requests: Callable[[], dict[str, Any]] = dict,
+    list_other_process_requests: Callable[[], dict[str, Any]] = dict,
 ) -> RequestDispatcher:
     """Connect the stages that a request passes through, and return the first stage, the dispatcher.
 
-    `create_gateway` returns None for a standalone node. `list_other_requests` returns the in-flight requests of the
-    node's other processes.
+    `create_gateway` returns None for a standalone node. `list_other_process_requests` returns the in-flight requests
+    of the node's other processes.
     """
     barrier, boundary = namespaces.node.barrier, namespaces.boundary
     inline = InlineAuthenticator(namespaces)
@@ -37,12 +37,12 @@ def build_request_path(
     def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves a stack frame
         if barrier.is_sealed:
             raise Sealed
-        if site.is_restricted:
+        if site_gate.is_restricted:
             return run_restricted(request)
         return inline.handle(request) if PATH_HEADER in request.headers else boundary.handle(request)
 
     async def run_restricted(request: Request) -> Response | None:
-        request.operation_token = await site.admit(request)
+        request.operation_token = await site_gate.admit(request)
         try:
             return await (inline if PATH_HEADER in request.headers else boundary).handle(request)
         finally:
@@ -54,8 +54,13 @@ def build_request_path(
         is_replayable=inline.is_replayable,
         require_forwardable=inline.require_forwardable,
         cluster_id=namespaces.node.settings.cluster_id,
-        wait_for_foreign_index=site.wait_for_foreign_index,
+        wait_for_foreign_index=site_gate.wait_for_foreign_index,
     )
     return RequestDispatcher(
-        namespaces.root.components, log, run, create_gateway(hooks), site.translate_fenced, list_other_requests
+        namespaces.root.components,
+        log,
+        run,
+        create_gateway(hooks),
+        site_gate.translate_fenced,
+        list_other_process_requests,
     )

@@ -20,7 +20,7 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
         cluster_name=cluster.get("name", ""),
         cluster_id=cluster.get("id", ""),
         is_removed=is_removed,
-        is_on_hold=not components.barrier.is_sealed and components.hold.is_held(),
+        is_on_hold=not components.barrier.is_sealed and components.hold.is_on_hold(),
     )
 
 
@@ -35,7 +35,7 @@ def build_snapshot_origin(components: Components, seal_manager: SealManager) -> 
 def build_health_status(
     components: Components,
     audit_manager: AuditManager,
-    site: CoreSiteGate,
+    site_gate: CoreSiteGate,
     *,
     is_initialized: bool,
     is_active: bool,
@@ -59,7 +59,7 @@ def build_health_status(
         "clock_skew_ms": 0,
     }
     if not is_sealed:
-        state |= site.describe_health()
+        state |= site_gate.describe_health()
     if info.is_on_hold:
         state["on_hold"] = True
     if audit_manager.writer.is_failing:

@@ -17,7 +17,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.usage.counting import COUNTERS_MAX, Coverage
+from strongroom_node.usage.counting import COUNTERS_MAX, CountingCoverage
 from strongroom_node.usage.totals import (
     CHUNK_COUNTERS_MAX,
     ChunkInvalid,
@@ -42,7 +42,7 @@ COUNTERS_KIND: Final = "usage"
 FLUSH_KIND: Final = "usage-flush"
 """The kind of the message that requests a flush from another node. The response repeats this kind on success."""
 
-COUNTING_FORMAT: Final = 3
+USAGE_COUNTERS_FORMAT: Final = 3
 """The format that introduced usage counters: every node that supports it counts its requests."""
 
 _START_TIME_KEY: Final = "usage-began"
@@ -66,7 +66,7 @@ class UsageService:
         self._flush_lock = asyncio.Lock()
         self._flush_requested = asyncio.Event()
         self._written_namespaces: dict[str, None] = {}
-        self._has_written = asyncio.Event()
+        self._counters_written = asyncio.Event()
         self._process_counters.add_half_full_listener(self._flush_requested.set)
 
     # --- on every node
@@ -78,7 +78,7 @@ class UsageService:
                 async with asyncio.timeout(FLUSH_INTERVAL_SECONDS):
                     await self._flush_requested.wait()
             if not await self.flush():
-                await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # a full table must not retry at once
+                await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # otherwise a full table would trigger a retry at once
             self._flush_requested.clear()
 
     async def flush(self) -> bool:
@@ -179,10 +179,10 @@ class UsageService:
         if self._core.replication.store.state.is_secondary:
             try:
                 await self._core.replication.send_usage(namespace_id, encode_chunk(chunk))
-            except Unavailable as error:  # a standby keeps its counters after a 400
+            except Unavailable as error:  # respond with 400, so that a standby keeps its counters and retries
                 raise BadRequest(str(error)) from error
             return
-        if self._view.get(_START_TIME_KEY) is None and self._view.is_format_readable(COUNTING_FORMAT):
+        if self._view.get(_START_TIME_KEY) is None and self._view.is_format_readable(USAGE_COUNTERS_FORMAT):
             with self._view.transaction() as tx:
                 tx.put(_START_TIME_KEY, b"%d" % self._core.now())
             await tx.commit()
@@ -190,13 +190,13 @@ class UsageService:
             if usage is not None:
                 await usage.counters.append(chunk)
                 self._written_namespaces[namespace_id] = None
-                self._has_written.set()
+                self._counters_written.set()
 
-    async def flush_cluster(self) -> Coverage:
+    async def flush_cluster(self) -> CountingCoverage:
         """Have every node flush before a query. Return when counting started, and how many nodes failed to flush."""
         peers = self._core.cluster.list_peers()
         results = await asyncio.gather(self.flush_with_timeout(), *map(_request_flush, peers.values()))
-        return Coverage(int(self._view.get(_START_TIME_KEY) or 0), results.count(False))
+        return CountingCoverage(int(self._view.get(_START_TIME_KEY) or 0), results.count(False))
 
     async def run_maintenance(self) -> None:
         """Maintain the namespaces that received counters, until canceled."""
@@ -208,13 +208,13 @@ class UsageService:
             await tx.commit()
             return
         while True:
-            await self._has_written.wait()
+            await self._counters_written.wait()
             await asyncio.sleep(FLUSH_INTERVAL_SECONDS)  # so that one pass covers the flushes of all nodes
             await self.maintain_namespaces()
 
     async def maintain_namespaces(self) -> None:
         """Maintain each namespace that has received counters since the last call."""
-        self._has_written.clear()
+        self._counters_written.clear()
         namespace_ids, self._written_namespaces = self._written_namespaces, {}
         for namespace_id in namespace_ids:
             try:

@@ -110,7 +110,7 @@ class EngineType:
     prepare: Callable[[Mount], None] | None = None
     """Validates the options of a mount when it is enabled or tuned."""
     periodic: Callable[[Any], Awaitable[float | None]] | None = None
-    """Awaited about once a minute on the active node, to process what an index in the store marks as due.
+    """Awaited about once a minute on the active node, to process the work that is due according to a stored index.
 
     It may be canceled after 30 seconds, and resumes in the next run. It returns the Unix time at which it next has
     work: `math.inf` for never, or None for the next run. Outside the root namespace it runs only at that time, and

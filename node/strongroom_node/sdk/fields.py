@@ -110,7 +110,7 @@ class Field:
 
     @staticmethod
     def fold(text: str) -> str:
-        """Return the canonical form of a name in a URL, against which policies are checked."""
+        """Return the case-folded (canonical) form of a name in a URL, against which policies are checked."""
         return text
 
     def default_value(self) -> Any:

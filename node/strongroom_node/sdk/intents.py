@@ -43,7 +43,7 @@ DUE_SECONDS: Final = 60.0
 """The default delay until an unsettled intent is revoked. It must exceed the duration of the creation."""
 
 REJECTIONS: Final = (BadRequest, SystemRejected)
-"""The errors that show that an external call had no effect, unless the engine names others."""
+"""The errors that show that an external call had no effect. An engine may pass its own to `Creation`."""
 
 Write = Callable[[Transaction], None]
 """Writes the engine's own records in the same commit. It receives the transaction scoped to the engine's view."""

@@ -4,6 +4,7 @@ from typing import Any
 
 import msgspec
 
+from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
@@ -31,7 +32,7 @@ class Login(Renewal, frozen=True, kw_only=True):
     If one of them changes while MFA is pending, the caller has to log in again.
     """
     alias: str = ""
-    """Identifies the caller. It is case-sensitive unless users type it (`EngineType.login_path`)."""
+    """The name of the caller's entity alias. It is case-sensitive unless users type it (`EngineType.login_path`)."""
     former_aliases: tuple[str, ...] = ()
     """Earlier forms of the alias. A caller who had one of them keeps the entity."""
     alias_metadata: dict[str, str] = {}
@@ -49,16 +50,18 @@ class Login(Renewal, frozen=True, kw_only=True):
         return f"<Login {self.display_name}>"
 
 
-def require_unchanged(before: object, now: object) -> None:
+@renamed_parameters(now="current")
+def require_unchanged(before: object, current: object) -> None:
     """Raise BadRequest if a login's role was changed or deleted while an external server was being queried.
 
-    `before` is the record that the login started with, and `now` is the current record.
+    `before` is the record that the login started with, and `current` is the record as it is stored now.
     """
-    if now != before:
+    if current != before:
         raise BadRequest("the configuration was changed during the login: log in again")
 
 
-def require_same_policies(token: TokenEntry, today: TokenParams) -> None:
-    """Reject a renewal with BadRequest if `today`, the parameters of a fresh login, have different policies."""
-    if set(token.policies) - {"default"} != set(today.policies) - {"default"}:
+@renamed_parameters(today="current_params")
+def require_same_policies(token: TokenEntry, current_params: TokenParams) -> None:
+    """Reject a renewal with BadRequest if `current_params`, which a new login would get, have different policies."""
+    if set(token.policies) - {"default"} != set(current_params.policies) - {"default"}:
         raise BadRequest("failed to renew entry: policies have changed, not renewing")

@@ -24,7 +24,7 @@ class Namespace:
 
     @property
     def tenant(self) -> str:
-        """Return the name of the top-level namespace whose resource share this namespace uses; "" for root."""
+        """Return the name of the top-level namespace against whose limits this namespace counts; "" for root."""
         return self.path.partition("/")[0]
 
     @property
@@ -33,11 +33,11 @@ class Namespace:
         return f".{self.id}" if self.path else ""
 
     @property
-    def token_home(self) -> str:
+    def token_namespace_id(self) -> str:
         """Return the value of `TokenEntry.namespace` for the namespace's own tokens."""
         return self.id if self.path else ""
 
-    def build_prefix(self, other: "Namespace") -> str:
+    def build_relative_path(self, other: "Namespace") -> str:
         """Return the relative path of another namespace, such as `c/` or `../b/`; "" for this one or an ancestor."""
         return "" if self.path.startswith(other.path) else posixpath.relpath("/" + other.path, "/" + self.path) + "/"
 

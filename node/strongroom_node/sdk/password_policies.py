@@ -13,7 +13,7 @@ def generate_policy_password(system: SystemView, policy: str) -> str:
 
 
 def check_password_policy(system: SystemView, policy: str) -> str:
-    """Return a warning if the policy does not exist yet, or "". Terraform creates resources in any order."""
+    """Return a warning if the policy does not exist yet, or "". Terraform may create the policy later."""
     try:
         if policy:
             system.generate_password(policy)

@@ -17,6 +17,7 @@ Exists = Callable[[Any, Request], bool]
 Writes = Callable[[Any, Mapping[str, str]], bool]
 Record = Callable[[Any, Mapping[str, str]], str | tuple[str, ...] | int | None]
 Listing = Callable[[Any, Mapping[str, str]], str | None]
+"""These four are the types of the callbacks `Path.exists`, `Path.writes`, `Path.record` and `Path.listing`."""
 
 _VERBS = {
     Operation.READ: ("GET",),
@@ -44,7 +45,7 @@ class Where(Enum, metaclass=AliasedEnumType):
 
     DEFAULT = "usual"  # the receiving node handles reads, the active node everything else
     ANY = "any"  # the receiving node, for any operation: the path rarely or never writes
-    LOCAL = "own"  # the receiving node, about its own state; never forwarded
+    LOCAL = "own"  # the receiving node, because the path concerns that node's state; never forwarded
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
 
@@ -136,14 +137,15 @@ class Path:
     namespace_from: NamespaceFrom | None = None
     """What selects the namespace that handles a request; None for the namespace that the request addresses."""
     describes_caller: bool = False
-    """Whether a path below `sys/` describes only the caller, so that the policies of the caller's home, such as
-    `default`, allow it in every descendant. It must have no placeholder."""
+    """Whether a path below `sys/` describes only the caller, so that the policies of the token's namespace, such as
+    `default`, allow it in every descendant namespace. The path must have no placeholder."""
     takes_wrapping_token: bool = False
     """Whether a path below `sys/` rejects an invalid wrapping token with a specific error, before authentication."""
     frees_storage: bool | None = None
     """Whether a write revokes a secret, and may therefore exceed a namespace's `max_bytes` to record the revocation.
 
-    Declare it only if the number of stored secrets limits the excess. For None, see `may_exceed_byte_limit`."""
+    Declare it only if the extra bytes are bounded by the number of stored secrets.
+    For None, see `may_exceed_byte_limit`."""
     upload: bool = False
     """Whether a path below `sys/` reads a body of any size from `request.upload`. It must have no placeholder."""
     streams: bool = False
@@ -152,10 +154,10 @@ class Path:
     works_on_hold: bool | None = None
     """Whether writes, and reads with `side_effects` or `Where.ACTIVE`, are handled during the hold after a takeover.
 
-    With True, a handler must call `system.require_no_hold` before it stores a step towards an external change. None
-    means False in an engine that `has_external_systems`, and True in any other."""
+    With True, a handler must call `system.require_no_hold` before it stores anything that leads to an external change.
+    None means False in an engine that `has_external_systems`, and True in any other."""
     refine: Callable[[Any, Request], Awaitable["Path"]] | None = None
-    """Selects the actual declaration before authentication, for paths that only a running engine knows."""
+    """Returns the actual `Path` before authentication, for an engine whose paths are known only at run time."""
     query_exists: Callable[[Any, Request], Awaitable[bool]] | None = None
     """Replaces `exists` for a check that must be awaited."""
     on_help: Callable[[Any, Request], Awaitable[Response]] | None = None
@@ -171,7 +173,7 @@ class Path:
     columns: tuple[str, ...] = ()
     """The fields of an item that its list shows; by default its first common fields."""
     offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...] = ()
-    """Alternative conditions for offering an action on an item; on the item's own path, for offering its deletion.
+    """The web UI offers this action on an item if any condition holds. On an item's own path, the action is delete.
 
     A condition maps field names to a boolean (whether the field is set) or to the accepted values. A name refers to a
     field of the item or, with the prefix `token.`, of the caller's token."""
@@ -272,7 +274,7 @@ class Path:
 
 
 class Hints(TypedDict, total=False):
-    """The declarations of a `Path` for the web UI, for functions that pass them on."""
+    """The web UI fields of a `Path`, as keyword arguments of functions that build paths."""
 
     title: str
     button: str

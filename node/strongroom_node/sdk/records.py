@@ -149,7 +149,10 @@ class Records(Generic[T]):
         return self.prefix + (self._key(captures[self._field]) if self.prefix.endswith("/") else "")
 
     def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> "list[str]":
-        """Return the stored keys that match `key` with either lowercase sigma, `key` first, or else just `key`."""
+        """Return the stored keys that equal `key` or differ from it only in the form of a Greek lowercase sigma.
+
+        `key` comes first if it is stored. If no such key is stored, return `[key]`.
+        """
         if self._name_of is None or "%CF%8" not in key or engine.tells_case:
             return [key]
         keys = list_stored_spellings(key, lambda start: source.list_page(self.prefix, start, 1))

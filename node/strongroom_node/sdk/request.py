@@ -62,13 +62,13 @@ class Upload(Protocol):
 
 @renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody(Protocol):
-    """A request body that is decoded only after authentication. `is_known` means that the caller is authenticated."""
+    """A request body that is decoded only after authentication."""
 
-    def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
+    def is_one_of(self, media_types: frozenset[str], *, is_authenticated: bool) -> bool:
         """Return whether the body has one of these media types. Raises RequestTooLarge, as `read` does."""
         ...
 
-    async def read(self, *, is_known: bool) -> dict[str, Any]:
+    async def read(self, *, is_authenticated: bool) -> dict[str, Any]:
         """Decode the body's fields. A caller without a valid token has a lower size limit. Raises RequestError."""
         ...
 
@@ -142,11 +142,11 @@ class Request(Call):
     granting_policies: tuple[str, ...] = ()
     """The policies that allowed the request."""
     granting_namespaces: tuple[Namespace, ...] = ()
-    """The namespace of each granting policy; empty if all belong to the token's home."""
+    """The namespace of each granting policy; empty if all belong to the token's namespace."""
     page_limit: int = 0
     """The maximum number of names that policies allow in a list response; 0 for no limit."""
     audited: Any = None
-    """State that the audit carries from the request entry to the response entry."""
+    """State that audit logging keeps between writing the request entry and the response entry."""
     secret_data: dict[str, Any] = {}
     """For RENEW and REVOKE: the internal data that the engine stored with the lease."""
     index: int = 0

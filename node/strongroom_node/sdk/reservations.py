@@ -1,4 +1,4 @@
-"""Reserve the names of external objects for one lease, in systems where an object cannot show who created it.
+"""Reserve the names of external objects for one lease, in systems that do not record an object's creator.
 
 Revocation deletes objects by name, and the second revocation of an intent runs minutes later. If a template generates a
 name twice, that would delete another lease's object. An engine therefore checks that the objects do not exist, reserves

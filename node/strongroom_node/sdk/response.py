@@ -164,7 +164,7 @@ WARNING_HEADER: Final = "X-Strongroom-Warning"
 APPROVAL_HEADER: Final = "X-Strongroom-Approval"
 
 
-def build_empty_response(text: str) -> Response:
+def build_warning_response(text: str) -> Response:
     """Return a 204 with the warning `text` in a header, which our CLI prints. Use it where Vault returns no body."""
     header = {WARNING_HEADER: ascii(text)[1:-1]}  # a header cannot hold arbitrary characters
     return Response(raw=EncodedResponse(204, content_type=""), warnings=[text], headers=header)
@@ -190,5 +190,5 @@ keep_released_names(
     plain="build_plain_response",
     Pieces="ChunkedBody",
     Answer="EncodedResponse",
-    done_with_warning="build_empty_response",
+    done_with_warning="build_warning_response",
 )

@@ -119,7 +119,7 @@ class SystemView(Protocol):
         """Prepare the lease of a secret that the engine is about to create for a request; see `sdk/intents.py`.
 
         `system` names the external system that will hold the secret, if the mount has several, so that revocations wait
-        only for their own system. An intent that is not settled after `due_seconds` is revoked. Raises
+        only for their own system. An intent that has not become a lease after `due_seconds` is revoked. Raises
         PermissionDenied or BadRequest if the caller cannot hold a lease.
         """
 
@@ -139,7 +139,7 @@ class SystemView(Protocol):
         """Raise NotActive or ClusterOnHold unless this node may change external systems. Needs a quorum round trip."""
 
     def require_no_hold(self) -> None:
-        """Raise ClusterOnHold during the hold after a takeover. See `Path.works_on_hold`."""
+        """Raise ClusterOnHold between a takeover and the cluster's activation. See `Path.works_on_hold`."""
 
     async def retry_removals(self, system: str = "") -> None:
         """Reset an external system's backoff, and retry its irrevocable leases. Call after a config or role write."""

@@ -45,9 +45,9 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     due: float = 0.0
     """The token's due time in the expiration index; 0 if it is not indexed."""
     namespace: str = ""
-    """The ID of the token's home namespace, to which its policies and its entity belong; empty for root."""
+    """The ID of the namespace that issued the token, to which its policies and its entity belong; empty for root."""
     has_signed_form: bool = False
-    """Whether Vault issued the token, so that clients hold it inside a longer `hvs.` token."""
+    """Whether Vault issued the token, so that clients hold its ID embedded in a longer, signed `hvs.` token."""
 
     def __repr__(self) -> str:
         """Omit the metadata and the auth method's internal data."""

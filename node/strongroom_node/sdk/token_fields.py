@@ -59,7 +59,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     ttl: float = 0.0
     type: str = "default"
     replaced: tuple[str, ...] = ()
-    """The parameters that were set through their `REPLACED_FIELDS` name."""
+    """The parameters that were set through their deprecated name; see `REPLACED_FIELDS`."""
     policies_as_given: tuple[str, ...] = ()
     """The policies in the operator's order and spelling, if different. Without it, Terraform shows a perpetual diff."""
     alias_custom_metadata: dict[str, str] | None = None

@@ -1,4 +1,4 @@
-"""The values with which a `Path` declares its treatment on a secondary site, and the namespace that handles it.
+"""The enums with which a `Path` declares how a secondary site handles it, and which namespace handles it.
 
 They take effect only below `sys/` and `auth/token/`: a plugin cannot select a namespace, or bypass a secondary's rules.
 """
@@ -14,13 +14,16 @@ class OnSecondary(Flag):
     LOCAL = auto()
     """Handle a request about this site's nodes, seal or storage locally. A stale site needs a DR operation token."""
     OPERATION_TOKEN = auto()
-    """With `LOCAL`: accept a DR operation token even on a fresh site, and also in the field `dr_operation_token`."""
+    """With `LOCAL`: accept a DR operation token even if the site is not stale, and also in `dr_operation_token`."""
     STALE_TOKENS = auto()
     """With `LOCAL`: accept the primary's tokens however stale this site is. Only for paths that a failover needs."""
     NO_REDIRECT = auto()
-    """Reject a request that is not handled locally. The caller means this site, so a redirect would be wrong."""
+    """Reject a request that is not handled locally. It is meant for this site, so a redirect would be wrong."""
     READ_BY_PUT = auto()
-    """With `OPERATION_TOKEN`: a request with that field or its header is a read. Vault's CLI sends the field by PUT."""
+    """With `OPERATION_TOKEN`: a request with the `dr_operation_token` field or its header counts as a read.
+
+    Vault's CLI sends that field by PUT.
+    """
     REKEY_ACCESS = auto()
     """With `LOCAL`: although unauthenticated, the path needs a token if the configuration requires one for rekeying."""
 
@@ -29,9 +32,9 @@ class NamespaceFrom(Enum):
     """What selects the namespace that handles a request, in place of the one that the request addresses."""
 
     CALLER = "caller"
-    """The home of the caller's token."""
+    """The namespace that issued the caller's token."""
     TOKEN = "token"
-    """The home of the token in the field `token`."""
+    """The namespace that issued the token in the field `token`."""
     TOKEN_OR_CALLER = "token_or_caller"
     """Like `TOKEN`, or like `CALLER` if the field is empty."""
     LEASE = "lease"
@@ -39,4 +42,4 @@ class NamespaceFrom(Enum):
     LEASE_IN_URL = "lease_in_url"
     """The namespace of the lease whose ID is at the end of the URL."""
     MOUNT_PATH = "mount_path"
-    """The home of the caller's token, if the mount path at the end of the URL is inside that namespace."""
+    """The namespace of the caller's token, if the mount path at the end of the URL is inside that namespace."""

@@ -21,7 +21,7 @@ from strongroom_node.sdk.cloud.gcp.client import (
     convert_response,
     parse_key_file,
 )
-from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_checked
+from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_with_checksum
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
@@ -36,7 +36,7 @@ T = TypeVar("T")
 KIND: Final = "gcpckms"
 KMS: Final = "https://cloudkms.googleapis.com/v1"
 CALL_TIMEOUT_SECONDS: Final = 30.0
-"""Timeout for an entire call: an access token, and retries after throttling."""
+"""Timeout for an entire call, including fetching an access token and retries after throttling."""
 ADDITIONAL_DATA: Final = b"strongroom seal"
 """The additional authenticated data, which makes this seal reject another application's ciphertext under its key."""
 
@@ -77,7 +77,7 @@ class CloudKMSKeyService:
     async def encrypt(self, data_key: bytes) -> WrappedKey:
         """Encrypt a data key with the primary version, whose name is the result's key ID."""
         response = await self._call_kms(
-            "encrypt", encode_checked("plaintext", data_key), ADDITIONAL_DATA, _EncryptResponse
+            "encrypt", encode_with_checksum("plaintext", data_key), ADDITIONAL_DATA, _EncryptResponse
         )
         is_verified = response.is_plaintext_verified and response.is_additional_data_verified
         if not is_verified or response.checksum != compute_crc32c(response.ciphertext):
@@ -99,7 +99,7 @@ class CloudKMSKeyService:
         """Do nothing: access tokens are renewed on demand."""
 
     async def _decrypt(self, ciphertext: bytes, additional_data: bytes) -> bytes:
-        fields = encode_checked("ciphertext", ciphertext)
+        fields = encode_with_checksum("ciphertext", ciphertext)
         response = await self._call_kms("decrypt", fields, additional_data, _DecryptResponse)
         if response.checksum != compute_crc32c(response.plaintext):
             raise SealUnavailable(_CORRUPTED_MESSAGE)
@@ -107,7 +107,7 @@ class CloudKMSKeyService:
 
     async def _call_kms(self, method: str, fields: Mapping[str, str], additional_data: bytes, kind: type[T]) -> T:
         url = f"{KMS}/{self._key_name}:{method}"
-        body = {**fields, **encode_checked("additionalAuthenticatedData", additional_data)}
+        body = {**fields, **encode_with_checksum("additionalAuthenticatedData", additional_data)}
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 response = await self._gcp.call(

@@ -18,11 +18,11 @@ def count_usable_cores() -> int:
     return min(len(os.sched_getaffinity(0)), *(_read_quota_cores(files) for files in _list_quota_files()))
 
 
-def count_spare_cores() -> int:
+def compute_default_worker_count() -> int:
     """Return the default number of workers: one per additional core, but none on two cores.
 
     On two cores, a worker adds a third to read throughput but costs a third of write throughput. The second core is
-    needed for fsync, the kernel's share of each request, and password hashing.
+    needed for fsync, kernel work for each request, and password hashing.
     """
     cores = count_usable_cores()
     return min(cores - 1, WORKERS_MAX) if cores > 2 else 0

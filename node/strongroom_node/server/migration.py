@@ -15,7 +15,12 @@ from strongroom_node.config.notices import report_storage_settings
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.sources import read_sources
-from strongroom_node.config.storage import DATABASE_LOGINS, StorageConfig, decode_storage, describe_missing_login
+from strongroom_node.config.storage import (
+    DATABASE_CREDENTIAL_VARIABLES,
+    StorageConfig,
+    decode_storage,
+    describe_missing_credentials,
+)
 from strongroom_node.hcl import HCLError
 from strongroom_node.storages.transfers import TRANSFERS
 from strongroom_node.telemetry.log import LogSettings, ServerLog
@@ -84,7 +89,7 @@ async def _copy_storage(
     on_progress(0, 0)
     async with TRANSFERS[source[0]].open_state(source[1]) as exported:
         state = exported._replace(view=_CountingView(exported.view, on_progress))
-        if not sum(1 for _ in state.records()):  # not the log index, which opening an empty database advances
+        if not sum(1 for _ in state.records()):  # count records: even an empty database has a nonzero log index
             raise ConfigInvalid("the source is empty")
         await TRANSFERS[destination[0]].import_state(destination[1], state)
         return f'Migrated storage "{source[0]}" to storage "{destination[0]}", up to log index {state.log_index}.'
@@ -119,8 +124,9 @@ def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: 
         raise ConfigInvalid(f'{name} "{storage.type}" is not available; use one of {", ".join(sorted(TRANSFERS))}')
     if storage.type in {"file", "raft"} and not storage.path:
         raise ConfigInvalid(f"{name} has no path")
-    if storage.type not in DATABASE_LOGINS or describe_missing_login(storage):  # two databases need two logins
+    # A database login in the stanza overrides the environment, because source and destination each need their own.
+    if storage.type not in DATABASE_CREDENTIAL_VARIABLES or describe_missing_credentials(storage):
         storage = apply_environment(ServerConfig(storage=storage), environ).storage or storage
-    if missing := describe_missing_login(storage):
+    if missing := describe_missing_credentials(storage):
         raise ConfigInvalid(f"{name}: {missing}")
     return storage.type, ServerConfig(storage=storage, listeners=(_PLACEHOLDER_LISTENER,), cluster_addr=cluster_addr)

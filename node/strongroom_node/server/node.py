@@ -18,7 +18,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import register_development_plugins, set_up_development
-from strongroom_node.http.peers import PeerRequests
+from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.responder import CoreResponder
@@ -30,14 +30,14 @@ from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
-from strongroom_node.server.cpu_count import count_spare_cores
+from strongroom_node.server.cpu_count import compute_default_worker_count
 from strongroom_node.server.listeners import (
     build_listener_settings,
     collect_certificate_metrics,
     log_unusable_certificates,
 )
 from strongroom_node.server.plan import (
-    WILDCARDS,
+    WILDCARD_HOSTS,
     ServerPlan,
     build_audit_restrictions,
     build_core_config,
@@ -74,7 +74,7 @@ _log = structlog.get_logger("server")
 
 
 class ServerNode:
-    """A server without its process handling: built from a plan, then started, reloaded and stopped."""
+    """A node's core, listeners and workers, built from a `ServerPlan`. `start.py` handles signals and exit codes."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class ServerNode:
         self.listeners: list[Listener] = []
         self._connections_max = self._compute_connections_max()
         self.metrics = Metrics(
-            build_metrics_settings(self.config), cluster=self._read_cluster_name, pids=self._list_pids
+            build_metrics_settings(self.config), get_cluster_name=self._read_cluster_name, pids=self._list_pids
         )
         seal, old_seal = create_seals(self.config.seals, self.metrics)
         self.directory = get_storage_directory(self.config)
@@ -110,7 +110,7 @@ class ServerNode:
             StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
         )
         shared_backend = opened_storage.store.shared_backend
-        worker_count = count_spare_cores() if self.config.workers < 0 else self.config.workers
+        worker_count = compute_default_worker_count() if self.config.workers < 0 else self.config.workers
         shared_memory = NodeSharedMemory.create() if worker_count and shared_backend is not None else None
         config = build_core_config(self.config, options, root_token)
         self.core = create_core(
@@ -122,7 +122,7 @@ class ServerNode:
             create_backend=opened_storage.create_backend,
         )
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
-        self._peer_requests = PeerRequests(self.core)
+        self._peer_requests = PeerRequestHandler(self.core)
         self._seal_reloader = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
         self._runtime_metrics = RuntimeMetrics(self._list_pids)
         self._certificate_renewer = ListenerCertificateRenewer(self.core, self._reload_listeners)
@@ -159,8 +159,8 @@ class ServerNode:
             buckets=RateLimitBuckets() if shared_memory is None else shared_memory.buckets,
             audit_restrictions=build_audit_restrictions(self.config, self.options),
             unsealed_loops={} if shared_memory is None else {"workers": self._run_workers},
-            in_flight=lambda: {} if self.workers is None else self.workers.in_flight(),
-            log_levels=self._log.levels,
+            list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
+            get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,
             follow_log=lambda level, style: LogStream(self._log, level, FORMATS[style], self._reload_worker_settings),
             reload=self._reload_subsystem,
@@ -207,7 +207,7 @@ class ServerNode:
             listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
             await listener.start(None if self.workers is None else partial(self.workers.assign_connection, number))
             self.listeners.append(listener)
-        if self.core.cluster.peers is not None and self.core.seal_manager.is_sealed:
+        if self.core.cluster.peer_handlers is not None and self.core.seal_manager.is_sealed:
             check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
         if self.workers is not None:
@@ -234,7 +234,7 @@ class ServerNode:
             await requests.run_requests(self.core, self.config.initialize, evaluator, self.core.config.dev_root_token)
         if self.core.seal_manager.is_initialized:
             return None
-        await survey.require_stanzas_or_cluster(self.config, evaluator)
+        await survey.check_stanzas_unless_joining(self.config, evaluator)
         return partial(initializer.SelfInitializer(self.core, self.config, evaluator).run, self._fail_self_init)
 
     def _fail_self_init(self, reason: str) -> None:
@@ -271,7 +271,7 @@ class ServerNode:
         if listener.settings.path is not None or (api_addr and self.config.listeners[0].port):
             return api_addr
         scheme = "http" if listener.settings.tls is None else "https"
-        host = "127.0.0.1" if listener.settings.host in WILDCARDS else listener.settings.host
+        host = "127.0.0.1" if listener.settings.host in WILDCARD_HOSTS else listener.settings.host
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{listener.port}"
 
     def _build_listener_settings(self, config: ListenerConfig) -> ListenerSettings:

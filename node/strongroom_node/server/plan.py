@@ -14,19 +14,19 @@ from strongroom_node.config.load import LoadedConfig, load_config
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.sanitize import sanitize_config
-from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
+from strongroom_node.config.schema import TOP_LEVEL_READERS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.plugin_host.binary import HostSettings
 from strongroom_node.storages import registry as storages
-from strongroom_node.storages.membership import build_join_targets, extract_dial_address
+from strongroom_node.storages.raft_settings import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
 from strongroom_node.telemetry.metrics import MetricsSettings, get_hostname
 
 AUDIT_DIRECTORIES = (Path("/vault/logs"), Path("/vault/audit"), Path("/var/log"))
 """Default directories allowed for audit files, in addition to the directory of the server's own log."""
 
-WILDCARDS = ("", "0.0.0.0", "::")  # noqa: S104 -- only compared, never bound
+WILDCARD_HOSTS = ("", "0.0.0.0", "::")  # noqa: S104 -- only compared, never bound
 """Hosts that mean all interfaces, and therefore cannot be advertised."""
 
 
@@ -56,7 +56,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         "log_rotate_max_files": options.log_rotate_files_max,
     }
     changes = {
-        name: parse_value(f"-{name.replace('_', '-')}", str(value), SCALARS[name][1])
+        name: parse_value(f"-{name.replace('_', '-')}", str(value), TOP_LEVEL_READERS[name][1])
         for name, value in flags.items()
         if value
     }
@@ -81,7 +81,7 @@ def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
 def _fill_advertised_addresses(config: ServerConfig) -> ServerConfig:
     """Default `api_addr` and `cluster_addr` to the first TCP listener's addresses, unless it binds all interfaces."""
     first_listener = next((listener for listener in config.listeners if listener.type == "tcp"), None)
-    if first_listener is None or first_listener.host in WILDCARDS:
+    if first_listener is None or first_listener.host in WILDCARD_HOSTS:
         return config
     scheme = "http" if first_listener.tls_disable else "https"
     return replace(
@@ -117,7 +117,7 @@ def build_metrics_settings(config: ServerConfig) -> MetricsSettings:
         prometheus_retention_seconds=telemetry.prometheus_retention_time,
         usage_period_seconds=telemetry.usage_gauge_period,
         lease_bucket_seconds=telemetry.lease_metrics_epsilon,
-        lease_buckets=telemetry.num_lease_metrics_buckets,
+        lease_bucket_count=telemetry.num_lease_metrics_buckets,
     )
 
 
@@ -135,7 +135,7 @@ def build_audit_restrictions(config: ServerConfig, options: ServerOptions) -> De
         directories = [*log_directories, *AUDIT_DIRECTORIES, *([Path(tempfile.gettempdir())] if options.dev else [])]
     return DeviceRestrictions(
         AllowedDirectories(tuple(directory for directory in directories if directory.is_absolute())),
-        allows_devices=config.unsafe_allow_api_audit_creation,
+        allows_api_creation=config.unsafe_allow_api_audit_creation,
         allows_prefix=config.allow_audit_log_prefixing,
         declared=config.audit_devices,
     )

@@ -29,7 +29,7 @@ def create_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal,
 
 
 class SealReloader:
-    """Stages the seal of a reloaded configuration if it differs from the one in use.
+    """Stages the seal of a reloaded configuration for a seal change, if it differs from the seal in use.
 
     A disabled stanza matters only at startup, so it is not compared.
     """
@@ -37,23 +37,25 @@ class SealReloader:
     def __init__(self, stanzas: Sequence[SealConfig], seal_manager: SealManager, metrics: Metrics) -> None:
         self._seal_manager = seal_manager
         self._metrics = metrics
-        self._stanzas = [(seal_manager.key_store.seal, _find_active_seal_stanza(stanzas))]
+        self._seals_with_stanzas = [(seal_manager.key_store.seal, _find_active_seal_stanza(stanzas))]
         """The seal in use and the staged seal, if there is one, each with its stanza."""
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal, replacing any staged seal. Log an invalid stanza, and return False for it."""
         seal_manager = self._seal_manager
         stanza = _find_active_seal_stanza(stanzas)
-        self._stanzas = [entry for entry in self._stanzas if entry[0] is seal_manager.key_store.seal]
+        self._seals_with_stanzas = [
+            entry for entry in self._seals_with_stanzas if entry[0] is seal_manager.key_store.seal
+        ]
         seal_manager.stage_seal(None)
-        if any(stanza == known_stanza for _, known_stanza in self._stanzas):
+        if any(stanza == known_stanza for _, known_stanza in self._seals_with_stanzas):
             return True
         try:
             seal, _ = create_seals([stanza], self._metrics)
         except SealConfigInvalid as error:
             _log.error("new seal was not staged", reason=str(error))
             return False
-        self._stanzas.append((seal, stanza))
+        self._seals_with_stanzas.append((seal, stanza))
         seal_manager.stage_seal(seal)
         _log.warning(
             "new seal staged; run operator change-seal unless it is adopted automatically",

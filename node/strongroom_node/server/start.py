@@ -112,9 +112,9 @@ async def _serve_node(
 async def _check_initialize_stanzas(plan: ServerPlan) -> "ValueEvaluator | None":
     if not plan.config.initialize:
         return None
-    from strongroom_node.server.self_init.survey import check_before_opening  # noqa: PLC0415 -- rarely needed
+    from strongroom_node.server.self_init.survey import precheck_stanzas  # noqa: PLC0415 -- rarely needed
 
-    return await check_before_opening(plan.config, os.environ)
+    return await precheck_stanzas(plan.config, os.environ)
 
 
 async def start_unless_stopped(node: ServerNode) -> str | None:

@@ -1,1 +1,1 @@
-"""Replication between sites: a secondary cluster follows a primary by log shipping, and can take over."""
+"""DR replication between sites (clusters): a secondary follows a primary by log shipping, and can be promoted."""

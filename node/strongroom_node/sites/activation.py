@@ -1,4 +1,4 @@
-"""Create and remove links: activation tokens on the primary, and their use on a secondary."""
+"""Create and remove replication links: a primary issues an activation token, and a secondary redeems it."""
 
 import hashlib
 import re
@@ -119,31 +119,34 @@ async def update_primary(
             f"the token is from a foreign cluster: its cluster_id is {token.cluster_id[:64]!r}, and this site's is"
             f" {state.cluster_id!r}; to replace all data here, call secondary/disable and secondary/enable"
         )
-    is_behind = bool(state.timelines) and state.timelines[-1].supersedes(token.timeline)
-    if is_behind and not is_forced:
+    is_primary_superseded = bool(state.timelines) and state.timelines[-1].supersedes(token.timeline)
+    if is_primary_superseded and not is_forced:
         raise BadRequest(
             "the token is from a primary that has been superseded; set force=true to discard the later writes"
         )
     link, view, keyring = await _activate_link(context, client, token, access)
-    # A former node knows the old key terms, and could read the new link keys in a later copy of the storage.
+    # Adopt the primary's keyring before storing the new link keys. A removed node still has the old barrier keys, and
+    # could otherwise decrypt the link keys from a later copy of the storage.
     if context.store.read_latest().phase is Phase.STREAMING:
         await context.adopt_keyring(keyring)
     state = context.store.read_latest()
     _require_secondary(state)
     if state.phase is Phase.DEMOTED:
         state = fence(state, context.site_id, view)
-    can_continue = state.phase is Phase.STREAMING and context.store.read_latest_progress().position.site == view.site
-    # A secondary may have received writes that a promoted sibling did not.
-    needs_snapshot = state.needs_snapshot or (bool(state.timelines) and not can_continue)
+    can_keep_streaming = (
+        state.phase is Phase.STREAMING and context.store.read_latest_progress().position.site == view.site
+    )
+    # This site may have writes that the new primary, formerly another secondary, never received.
+    needs_snapshot = state.needs_snapshot or (bool(state.timelines) and not can_keep_streaming)
     state = replace(
         state,
-        phase=Phase.STREAMING if can_continue else Phase.COPYING,
+        phase=Phase.STREAMING if can_keep_streaming else Phase.COPYING,
         needs_snapshot=needs_snapshot,
         upstream=link.id,
         links={link.id: link},
     )
     await context.store.write(state)
-    _log.warning("replication primary changed", primary=link.id, needs_copy=not can_continue)
+    _log.warning("replication primary changed", primary=link.id, needs_copy=not can_keep_streaming)
 
 
 def _require_secondary(state: SiteState) -> None:

@@ -39,7 +39,7 @@ TOKEN_UNVERIFIABLE: Final = (
 
 
 class CoreSiteGate(SiteGate):
-    """The gate of the core process. `ceremony_access` says whether a rekey needs a token."""
+    """The core process's replication check of requests. `ceremony_access` says whether a rekey needs a token."""
 
     def __init__(self, context: SiteContext, announcer: Announcer, ceremony_access: CeremonyAccess) -> None:
         super().__init__(context.store)
@@ -50,21 +50,21 @@ class CoreSiteGate(SiteGate):
         """Whether this node of a primary has yet to query the other sites after an unseal."""
 
     def set_starting(self, *, is_starting: bool) -> None:
-        """Start or stop holding back requests, and recompute whether they are restricted."""
+        """Start or stop delaying requests after an unseal, and recompute `is_restricted`."""
         self.is_starting = is_starting
         self._update_restriction(self.store.state)
 
     @property
     def can_serve_reads(self) -> bool:
-        """Return whether this node of a secondary is configured to serve reads, and is fresh enough."""
-        return self.store.state.serves_reads and self._is_fresh
+        """Return whether this node of a secondary is configured to serve reads, and is within `max_staleness`."""
+        return self.store.state.serves_reads and self._is_within_max_staleness
 
     @property
     def _is_following(self) -> bool:
         return self.store.state.phase in {Phase.STREAMING, Phase.COPYING}
 
     @property
-    def _is_fresh(self) -> bool:
+    def _is_within_max_staleness(self) -> bool:
         return self._is_following and self._context.lag_seconds < self.store.state.max_staleness_seconds
 
     def describe_health(self) -> dict[str, str | bool]:
@@ -97,19 +97,19 @@ class CoreSiteGate(SiteGate):
         return None
 
     def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:
-        """Return the error for a request whose write the fence rejected."""
+        """Return the error for a request whose write was rejected because this site is not the primary."""
         if request.has_effect:
             return Unavailable("this site stopped being the primary during the request, which may have had an effect")
         if OnSecondary.LOCAL not in self._find_rule(request):
             return self._build_redirect() if self._is_read_replica() else BadRequest(PATH_DISABLED)
         return BadRequest(PATH_DISABLED) if self.store.barrier.fence.prefixes else error
 
-    def find_operation_entry(self, request: Request) -> TokenEntry | None:
+    def find_operation_token_entry(self, request: Request) -> TokenEntry | None:
         """Return the entry of the request's DR operation token, if it is valid for the path."""
         state = self.store.state
         if not state.is_secondary or OnSecondary.LOCAL not in (rule := self._find_rule(request)):
             return None
-        if self._is_fresh and OnSecondary.OPERATION_TOKEN not in rule:
+        if self._is_within_max_staleness and OnSecondary.OPERATION_TOKEN not in rule:
             return None
         is_valid = hmac.compare_digest(_hash_token(request.token), state.operation_token_hash)
         if not is_valid or self._context.now() >= state.operation_token_expire_time:
@@ -135,20 +135,20 @@ class CoreSiteGate(SiteGate):
         await self.store.write(replace(state, operation_token_hash=b"", operation_token_expire_time=0.0))
 
     async def _admit_local(self, request: Request, rule: OnSecondary) -> TokenEntry | None:
-        if PATH_HEADER in request.headers:  # only the primary logs in, and the request is meant for this site
+        if PATH_HEADER in request.headers:  # a login needs the primary, but this path cannot be redirected
             raise BadRequest("a secondary does not support inline authentication on its own paths; use a token")
         if OnSecondary.OPERATION_TOKEN in rule:
             await self._use_operation_token(request, rule)
         if OnSecondary.STALE_TOKENS not in rule:
             await self._reject_stale_token(request, rule)
-        return self.find_operation_entry(request)
+        return self.find_operation_token_entry(request)
 
     def _update_restriction(self, _previous: SiteState) -> None:
         is_superseded = self._announcer.knows_later_timeline
         self.is_restricted = self.is_starting or is_superseded or self.store.state.is_secondary
 
     def _find_rule(self, request: Request) -> OnSecondary:
-        """Return what the request's path declares for its operation."""
+        """Return the `on_secondary` flags that the request's path declares for its operation."""
         declaration = self._context.namespaces.root.components.router.find_built_in(request.path, request.operation)
         is_read = request.operation in READ_OPERATIONS
         if declaration is None:
@@ -169,13 +169,13 @@ class CoreSiteGate(SiteGate):
 
         A path that needs no token is served as if the request had none.
         """
-        has_own_tokens = not self.store.state.timelines  # until its first copy
-        if not request.token or has_own_tokens or self.find_operation_entry(request):
+        has_own_tokens = not self.store.state.timelines  # until the primary's data is first copied here
+        if not request.token or has_own_tokens or self.find_operation_token_entry(request):
             return
         deadline = time.monotonic() + INDEX_TIMEOUT_SECONDS
-        while self._is_following and not self._is_fresh and time.monotonic() < deadline:  # noqa: ASYNC110 -- for the first pull
+        while self._is_following and not self._is_within_max_staleness and time.monotonic() < deadline:  # noqa: ASYNC110 -- waits for the first pull
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
-        if self._is_fresh or not self.is_restricted:
+        if self._is_within_max_staleness or not self.is_restricted:
             return
         route, path = self._context.namespaces.boundary.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)

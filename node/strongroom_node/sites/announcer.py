@@ -11,7 +11,7 @@ from strongroom_node.namespaces.sync_resend import resend_synced_secrets
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.fencing import is_superseded, observe_peer
+from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_client import LinkClient, LinkFailed
 from strongroom_node.sites.loss_replay import replay_losses
 from strongroom_node.sites.messages import Acknowledgment, Announce, LossQuery, SiteView
@@ -42,7 +42,7 @@ class Announcer:
 
     @property
     def knows_later_timeline(self) -> bool:
-        """Return whether the startup query found that this site must be fenced, but is not fenced yet."""
+        """Return whether the startup query found a newer primary, and this site has not been fenced yet."""
         state = self._store.state
         peer_keys = {link.peer_keys for link in state.links.values()}
         return any(link.peer_keys in peer_keys and is_superseded(state, view) for link, view in self._startup_views)
@@ -55,10 +55,10 @@ class Announcer:
                 await asyncio.gather(*map(self._query_until_responded, self._store.state.active_links))
 
     async def store_startup_views(self) -> None:
-        """Fence the site if the startup query requires it. Call this on the active node before its duties."""
+        """Fence the site if the startup query requires it. Call this before the active node's tasks start."""
         for link, view in self._startup_views:
             if is_superseded(self._store.state, view):
-                await observe_peer(self._context, link, view)
+                await apply_peer_status(self._context, link, view)
         self._startup_views = []
 
     async def run(self) -> None:
@@ -84,12 +84,13 @@ class Announcer:
     async def _announce(self, link: Link) -> None:
         try:
             _, view = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
-            await observe_peer(self._context, link, view)
+            await apply_peer_status(self._context, link, view)
             state = self._store.state
             if state.phase is Phase.RUNNING and view.report:
                 if view.report != state.merged_report:
                     await self._merge_loss_report(link)
-                # Acknowledge the report, or a later primary would merge it again, and two would alternate forever.
+                # Acknowledge the report, so that it is no longer offered. Otherwise a later primary would merge it
+                # again, and the reports of two sites would replace each other forever.
                 await self._client.call(link, Announce(view.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
         except LinkFailed:
             return  # the status shows the reason

@@ -42,7 +42,7 @@ class Contact(msgspec.Struct):
     error: str = ""
     """Why the last request to the other site failed."""
     index: int = 0
-    """The position of the last pull."""
+    """The log index that the secondary reported in its last pull."""
 
 
 class SiteContext:
@@ -75,14 +75,15 @@ class SiteContext:
         self.store = SiteStore(self.barrier, is_restoring=self._is_restoring)
         self.contacts: dict[str, Contact] = {}
         self.caught_up_at = -math.inf
-        """A monotonic time: this secondary has every write that the primary acknowledged before it."""
+        """This secondary has every write that the primary acknowledged before this monotonic time."""
         self.last_error = ""
         """Why this secondary is not making progress."""
         self.started_time = 0.0
         """When this node was unsealed, in Unix seconds."""
         self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
-        self._verified_position = Position()  # an idle secondary repeats its position, whose write may be on disk
-        self._reported_encryptions = (0, 0)  # a key term, and its count at the last pull
+        # Cached because an idle secondary sends the same position in every pull, and verifying it may read the disk.
+        self._verified_position = Position()
+        self._reported_encryptions = (0, 0)  # a barrier key's term, and its encryption count at the last pull
         self.barrier.add_format_check(self._is_format_readable_by_other_sites)
 
     @property
@@ -102,7 +103,7 @@ class SiteContext:
 
     @property
     def cluster_format(self) -> int:
-        """Return the latest format that all nodes of this site read."""
+        """Return the latest log and storage format that all nodes of this site can read."""
         return next(
             (number for number in range(LATEST_FORMAT, 1, -1) if self.barrier.cluster_supports_format(number)), 1
         )
@@ -125,10 +126,10 @@ class SiteContext:
 
     def build_end_position(self) -> Position:
         """Return the position of the last applied entry of this site's log."""
-        return build_position(self.site_id, self.history.end, self.history.last_write)
+        return build_position(self.site_id, self.history.last_entry, self.history.last_write)
 
     async def has_position(self, position: Position) -> bool:
-        """Return whether an applied index of this site's log still has the same history. Raises LogTruncated."""
+        """Return whether this site's log matches a position at an applied index. Raises LogTruncated."""
         entry = await self.history.read_entry(position.index)
         if not position.matches(entry):
             return False
@@ -162,7 +163,7 @@ class SiteContext:
         return is_adopted
 
     def count_encryptions(self) -> int:
-        """Return the uses of the active key since the last call. They count against the limit of the shared key."""
+        """Return the active key's encryptions since the last call. They count toward the primary's rotation limit."""
         status = self.barrier.keyring.status()
         term, reported_count = self._reported_encryptions
         self._reported_encryptions = (status.term, status.encryptions)

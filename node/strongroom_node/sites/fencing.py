@@ -1,4 +1,8 @@
-"""React to another site's timeline: follow it after a switchover, or be fenced after a promotion without one."""
+"""Step down when another site reports a later timeline, which is a period with one primary.
+
+After a planned switchover, the old primary follows the new one. After any other promotion it is fenced: it rejects
+writes, and reports those that were lost.
+"""
 
 import structlog
 from msgspec import msgpack
@@ -14,12 +18,12 @@ _log = structlog.get_logger("replication")
 
 def is_superseded(state: SiteState, peer: SiteView) -> bool:
     """Return whether this site still considers its own timeline the latest, while another site knows a later one."""
-    is_origin = state.phase in {Phase.RUNNING, Phase.DEMOTED}
-    return is_origin and bool(peer.timelines) and peer.timelines[-1].supersedes(state.timelines[-1])
+    was_last_primary = state.phase in {Phase.RUNNING, Phase.DEMOTED}
+    return was_last_primary and bool(peer.timelines) and peer.timelines[-1].supersedes(state.timelines[-1])
 
 
 def fence(state: SiteState, site: str, peer: SiteView) -> SiteState:
-    """Return the state of a site whose latest writes may be missing from another site's history."""
+    """Return the FENCED state for a site whose latest writes may be missing from the new primary's history."""
     return replace(
         state,
         phase=Phase.FENCED,
@@ -30,7 +34,7 @@ def fence(state: SiteState, site: str, peer: SiteView) -> SiteState:
     )
 
 
-async def observe_peer(context: SiteContext, sender: Link, peer: SiteView) -> None:
+async def apply_peer_status(context: SiteContext, sender: Link, peer: SiteView) -> None:
     """Store what an authenticated message says about its sender, and step down for a later timeline."""
     store = context.store
     link = store.state.links.get(sender.id)

@@ -123,7 +123,7 @@ def _reencrypt_local_records(
 async def _save_state(context: SiteContext, snapshot_services: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
     directory = context.config.data_directory or snapshot_services.restorer.directory.parent
-    path = directory / f"before-copy-{context.history.end.log_index}.snap"
+    path = directory / f"before-copy-{context.history.last_entry.log_index}.snap"
     with closing(IOThread("snapshot")) as thread:
         await _write_snapshot(snapshot_services, path, thread)
     report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.cluster.node_id)

@@ -1,4 +1,4 @@
-"""The request path's view of replication, in any process."""
+"""The replication check that requests pass, in the core process and in workers."""
 
 import asyncio
 import time
@@ -19,7 +19,7 @@ POLL_INTERVAL_SECONDS: Final = 0.02
 
 
 class SiteGate:
-    """A worker's gate. While the site is a secondary, it leaves all requests to the core process."""
+    """A worker's replication check. While the site is a secondary, the core process handles all requests."""
 
     def __init__(self, store: SiteStore) -> None:
         self.is_restricted = False
@@ -32,7 +32,7 @@ class SiteGate:
         raise NotActive("the core process handles the requests of a secondary")
 
     def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:  # noqa: ARG002 -- as above
-        """Return the error for a request whose write the fence rejected."""
+        """Return the error for a request whose write was rejected because this site is not the primary."""
         return error
 
     async def wait_for_foreign_index(self, required: ForeignIndex, catch_up: Callable[[], Awaitable[int]]) -> None:

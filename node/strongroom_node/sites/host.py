@@ -38,7 +38,7 @@ class NodeLifecycle(Protocol):
 
     @property
     def is_tracking_leadership(self) -> bool:
-        """Return whether the node starts and stops its duties as leadership changes."""
+        """Return whether the node starts and stops its duties (active-only background tasks) as leadership changes."""
 
     def on_role_changed(self) -> None:
         """Restart the duties, because this site became a secondary or stopped being one."""

@@ -56,7 +56,7 @@ class LinkRejected(LinkFailed):
 
 
 class LinkClient:
-    """This node's requests over all links."""
+    """Sends this node's requests to other sites, over any replication link."""
 
     def __init__(self, context: SiteContext) -> None:
         self._context = context

@@ -18,7 +18,7 @@ from strongroom_cluster.shipping.session import KeyAgreement, SessionCache
 from strongroom_node.sdk.errors import BadRequest, RequestTooLarge, Unavailable
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext, run_in_thread_if_large
-from strongroom_node.sites.fencing import observe_peer
+from strongroom_node.sites.fencing import apply_peer_status
 from strongroom_node.sites.link_client import NONCE_BYTES
 from strongroom_node.sites.messages import (
     REQUEST_BYTES_MAX,
@@ -53,7 +53,7 @@ _decode_request: Final = msgpack.Decoder(LinkRequest).decode
 
 
 class LinkServer:
-    """The receiving end of all links."""
+    """Handles the requests that other sites send over any replication link."""
 
     def __init__(self, context: SiteContext, sender: LogSender) -> None:
         self._context = context
@@ -130,7 +130,7 @@ class LinkServer:
                 await self._activate(link, sender, request.body, request.view)
                 return Acknowledgment(self._context.get_keyring().encode())
             if not link.peer_keys:
-                raise BadRequest("the link has not been activated")  # noqa: TRY301 -- encrypted like the others
+                raise BadRequest("the link has not been activated")  # noqa: TRY301 -- becomes a Rejection below
             return await self._dispatch(link, request)
         except BadRequest as error:
             return Rejection(str(error))
@@ -139,7 +139,7 @@ class LinkServer:
         context = self._context
         body = request.body
         context.get_contact(link.id).time = context.now()
-        await observe_peer(context, link, request.view)
+        await apply_peer_status(context, link, request.view)
         if isinstance(body, Pull):
             return await self._sender.ship_commands(link, body)
         if isinstance(body, CopyRequest):

@@ -13,7 +13,7 @@ from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations, UnrevokedLease
 from strongroom_node.sites.loss_scan import iter_yielding
-from strongroom_node.sites.object_names import ObjectNames
+from strongroom_node.sites.object_names import APIPathResolver
 
 _log = structlog.get_logger("replication")
 
@@ -35,7 +35,7 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
             ]
     async for lease in iter_yielding(unrevoked):
         _log.warning("lost lease not revoked, its mount is missing", lease_id=lease.lease_id, account=lease.account)
-    names = ObjectNames(tree)
+    names = APIPathResolver(tree)
     changes: dict[str, LostChange] = {}
     async for change in iter_yielding(report.changes):
         named_change = change if change.is_named else names.describe(change.path, is_deleted=change.is_deleted)

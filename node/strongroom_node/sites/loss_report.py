@@ -12,7 +12,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 _PAGES_MAX: Final = 7
-"""Maximum records of a stored report. They must fit one 8 MiB transaction, and hold about 100,000 changes."""
+"""Maximum storage records per report. Together they must fit one 8 MiB transaction; they hold about 100,000 changes."""
 
 _PAGE_KEYS: Final = [SITE_PREFIX + b"lost/%d" % number for number in range(_PAGES_MAX)]
 

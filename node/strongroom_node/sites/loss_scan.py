@@ -1,4 +1,4 @@
-"""Build the loss report on a fenced site, from its log after the last surviving entry."""
+"""Build the loss report on a fenced site, from the log entries that the new primary never received."""
 
 import asyncio
 from collections import defaultdict
@@ -14,7 +14,7 @@ from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
-from strongroom_node.sites.object_names import ObjectNames, split_namespace
+from strongroom_node.sites.object_names import APIPathResolver, split_namespace
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.entry import read_record_index
@@ -45,7 +45,7 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     except LogTruncated:
         keys = await _scan_written_keys(context, last_surviving.index)
         is_exact = False
-    names = ObjectNames(context.namespaces)
+    names = APIPathResolver(context.namespaces)
     revocations = _RevocationCollector(context)
     changes: dict[str, LostChange] = {}
     async for key in iter_yielding(keys):
@@ -67,7 +67,7 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
 
 
 async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> dict[bytes, None]:
-    """Return the shared keys of all later commands. Raises LogTruncated."""
+    """Return the replicated storage keys that log entries after `last_surviving` changed. Raises LogTruncated."""
     history = context.history
     index = last_surviving.index
     if not await context.has_position(last_surviving):
@@ -81,7 +81,7 @@ async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> 
 
 
 async def _scan_written_keys(context: SiteContext, after: int) -> dict[bytes, None]:
-    """Return the shared keys whose records were last changed above an index."""
+    """Return the replicated storage keys whose records were last changed after the log index `after`."""
     keys: dict[bytes, None] = {}
     start = b"\x01"
     while records := context.barrier.backend.scan_records(start)(_SLICE_KEYS):

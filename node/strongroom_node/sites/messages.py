@@ -91,7 +91,7 @@ class UsageReport(SiteMessage, frozen=True, tag="usage"):
 
 
 class Shipment(SiteMessage, frozen=True, tag="shipment"):
-    """The response to a pull.
+    """The response to a pull: a batch of log commands.
 
     `time` and `phase` are the sender's time and phase when the pull arrived. `is_complete` means that the commands
     include everything that the log held at that time.
@@ -133,7 +133,7 @@ RequestBody = Activate | Announce | Pull | CopyRequest | LossQuery | UsageReport
 ResponseBody = Shipment | CopyPart | Acknowledgment | Rejection
 
 SESSION_REQUESTS: Final = (Pull, Announce)
-"""The requests that may use a link session. They must be safe to repeat, because a session's rejection can be forged.
+"""The requests that may use a link session. They must be idempotent, because a forged rejection causes a retry.
 
 A repeated pull counts its encryptions twice, which only rotates the barrier key earlier.
 """

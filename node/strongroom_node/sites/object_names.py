@@ -9,7 +9,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_report import LostChange
 from strongroom_storage.entry import TENANT_PREFIX
-from strongroom_storage.scope import CHANGE_MARKERS
+from strongroom_storage.scope import CHANGE_MARKER_PREFIX
 
 _PATHS: Final = {
     "sys/policy/acl/": "sys/policies/acl/",
@@ -32,8 +32,8 @@ _ASSOCIATIONS: Final = "sync/associations/"
 
 _OMITTED_PREFIXES: Final = (
     *("token/", "lease/", "cubbyhole/", "core/wrapping-key"),
-    *("counters/", "core/usage-began", CHANGE_MARKERS),
-    *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKERS)),
+    *("counters/", "core/usage-began", CHANGE_MARKER_PREFIX),
+    *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKER_PREFIX)),
     *(f"identity/entity/{index}/" for index in ("name", "merged", "group", "joined")),
     *(f"identity/group/{index}/" for index in ("name", "member", "size", "child", "parent")),
     *("identity/alias/", "identity/group-alias/"),
@@ -55,7 +55,7 @@ def split_namespace(key: str) -> tuple[str, str]:
     return namespace_id, relative_key
 
 
-class ObjectNames:
+class APIPathResolver:
     """Translates storage keys into API paths, using this site's namespaces and mounts."""
 
     def __init__(self, tree: NamespaceTree) -> None:
@@ -126,7 +126,7 @@ class ObjectNames:
 
 
 def _build_mount_record_path(mount: Mount, name: str) -> str:
-    """Return the API path of a mount's record, or "". Engines other than KV name a record after its path."""
+    """Return the API path of a mount's record, or "". Outside KV, the storage key equals the API path."""
     if not is_kv_mount(mount) or name == "config":
         return mount.path + name
     directory, _, secret = name.partition("/")

@@ -13,7 +13,7 @@ from strongroom_cluster.shipping.local_keys import merge_shared_operations
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext, hash_keyring
-from strongroom_node.sites.fencing import observe_peer
+from strongroom_node.sites.fencing import apply_peer_status
 from strongroom_node.sites.full_copy import copy_primary
 from strongroom_node.sites.link_client import REQUEST_TIMEOUT_SECONDS, LinkClient
 from strongroom_node.sites.loss_scan import build_loss_report
@@ -31,7 +31,9 @@ RETRY_BACKOFF: Final = Backoff(0.1, 2.0)
 COPY_BACKOFF: Final = Backoff(1.0, 60.0)
 """The delay between full copies that do not lead to streaming. Each one reads the primary's entire store."""
 
-LOG_TOO_SHORT: Final = "the primary's log was compacted during the full copy; raise keep_log_bytes on the primary"
+LOG_COMPACTED_MESSAGE: Final = (
+    "the primary's log was compacted during the full copy; raise keep_log_bytes on the primary"
+)
 DIVERGED: Final = (
     "the primary has lost entries that this secondary has applied; keep them with"
     ' "replication promote -force", or discard them with "replication link" (secondary/update-primary)'
@@ -71,13 +73,13 @@ class LogReceiver:
         self._context.last_error = ""
 
     async def pull(self, link: Link, *, may_wait: bool, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
-        """Pull and apply one shipment. It is marked as complete only if it was applied. Raises LinkFailed."""
+        """Pull and apply one batch of commands. `is_complete` is cleared if it was not applied. Raises LinkFailed."""
         context = self._context
         progress = self._store.read_latest_progress()
         sent_at = time.monotonic()
         request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
         shipment, view = await self._client.call(link, request, Shipment, timeout_seconds)
-        await observe_peer(context, link, view)
+        await apply_peer_status(context, link, view)
         if shipment.keyring and self._is_pull_still_valid(link, progress):
             is_adopted = await context.adopt_keyring(shipment.keyring)
             shipment = shipment if is_adopted else Shipment("truncated", phase=shipment.phase)
@@ -107,7 +109,7 @@ class LogReceiver:
             return 0.0
         if state.phase is Phase.COPYING:
             if self._consecutive_copies:
-                context.last_error = context.last_error or LOG_TOO_SHORT
+                context.last_error = context.last_error or LOG_COMPACTED_MESSAGE
                 await asyncio.sleep(COPY_BACKOFF.compute_delay(self._consecutive_copies))
             await copy_primary(context, self._client, state.links[state.upstream], self._count_copy)
             return 0.0
@@ -129,7 +131,8 @@ class LogReceiver:
 
     async def _apply(self, shipment: Shipment, progress: Progress, view: SiteView) -> None:
         state = self._store.read_latest()
-        # An unchanged position is stored again if it is still in flight, because freshness requires it to be applied.
+        # If an earlier batch is still in flight, write even an unchanged position and await it: this site counts as
+        # caught up only once that batch is applied.
         if shipment.position != progress.position or self._store.is_applying:
             new_progress = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
             applied = self._store.apply_shipped(merge_shared_operations(shipment.commands), new_progress)

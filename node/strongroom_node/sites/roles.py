@@ -27,7 +27,7 @@ PROBE_TIMEOUT_SECONDS: Final = 2.0
 """How long a forced promotion waits for each address of the primary before it considers that site lost."""
 
 UNFORCED_PROBE_TIMEOUT_SECONDS: Final = 25.0
-"""How long a promotion waits for all addresses together, without `force`. A slow primary must not cause a loss."""
+"""How long a promotion waits for all addresses together, without `force`. Long, to avoid losing writes."""
 
 CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
 """How long a promotion pulls from a primary that responds. It must finish within the clients' 60 s timeout."""
@@ -70,7 +70,7 @@ async def disable(context: SiteContext, mode: str) -> None:
 
 
 async def demote(context: SiteContext) -> None:
-    """Stop accepting writes. No shared record changes after this write."""
+    """Demote a primary. Once the demotion is written, no replicated record can change."""
     state = context.store.read_latest()
     require_phase(state, {Phase.RUNNING}, "only a primary can be demoted")
     await context.store.write(replace(state, phase=Phase.DEMOTED))

@@ -57,7 +57,7 @@ class LogSender:
         history = self._context.history
         position = pull.position
         phase = await self._confirm_may_serve(link)
-        end = history.end.log_index
+        end = history.last_entry.log_index
         now = context.now()
         if position.site != context.site_id:
             return Shipment("truncated", phase=phase)
@@ -127,7 +127,8 @@ class LogSender:
             raise Sealed
         state = self._context.store.state
         current = state.links.get(link.id)
-        if current is None or current.peer_keys != link.peer_keys:  # must not get the key added on revocation
+        # A revoked secondary must not receive the barrier key that its revocation rotated in.
+        if current is None or current.peer_keys != link.peer_keys:
             raise BadRequest("this secondary was revoked")
         if state.phase not in {Phase.RUNNING, Phase.DEMOTED}:
             raise BadRequest('the other site is not the primary; link this site to the primary with "replication link"')

@@ -49,7 +49,7 @@ REKEY_WARNING: Final = (
 
 
 class ActiveStatus(msgspec.Struct):
-    """What only the active node knows, because it alone talks to the other sites."""
+    """The replication status that only the active node has, because it alone communicates with the other sites."""
 
     lag_seconds: float
     last_error: str = msgspec.field(name="problem")
@@ -98,18 +98,18 @@ class ReplicationService:
             self.gate.set_starting(is_starting=False)
 
     async def on_became_active(self) -> None:
-        """Store what the startup query found, before the role decides which duties start."""
+        """Store the result of the startup query. It may change the site's role, which selects the background tasks."""
         self.store.refresh()
         await self._announcer.store_startup_views()
 
     def get_active_loops(self) -> Mapping[str, Loop]:
-        """Return the duties of the site's role."""
+        """Return the active node's background tasks for the site's role."""
         state = self.store.state
         loops: dict[str, Loop] = {"site announcer": self._announcer.run} if state.is_enabled else {}
         return loops | ({"site receiver": self.receiver.run} if state.is_secondary else {})
 
     def on_duties_stopped(self) -> None:
-        """Release what the active node holds for other sites."""
+        """Abort the snapshot transfers to other sites."""
         self._sender.close()
 
     async def close(self) -> None:
@@ -163,7 +163,7 @@ class ReplicationService:
             raise Sealed
         if gateway is not None and not self._lifecycle.is_active:
             await gateway.obtain_read_index()
-            self._server.find_link(message)  # so that an unknown caller cannot load the active node
+            self._server.find_link(message)  # reject unknown links here, to keep that load off the active node
             return await gateway.send({KIND: LINK_KIND}, message)
         return await self.handle_forwarded_link_message(message)
 
@@ -214,7 +214,7 @@ class ReplicationService:
         with suppress(RequestError, StorageError, TimeoutError):
             async with asyncio.timeout(STATUS_TIMEOUT_SECONDS):
                 response = await gateway.send({KIND: STATUS_KIND}, b"")
-                await gateway.obtain_read_index()  # the lag applies to this node once it has the same entries
+                await gateway.obtain_read_index()  # catch up, so that the active node's lag holds for this node too
             if response.status == 200:
                 active = msgpack.decode(response.body, type=ActiveStatus)
                 context.caught_up_at = max(context.caught_up_at, sent_at - active.lag_seconds)

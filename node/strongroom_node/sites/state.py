@@ -35,6 +35,7 @@ class Phase(StrEnum):
     DIVERGED = "diverged"
     DEMOTED = "idle"
     FENCED = "fenced"
+    """A former primary that has learned of another site's promotion, and may have writes that the new primary lacks."""
 
 
 class Link(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,7 +52,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     peer_addresses: tuple[str, ...] = ()
     """The `api_addr` of the other site's nodes, as it last reported them."""
     address: str = ""
-    """The operator's address for the other site. If set, no other is used."""
+    """The other site's address as configured by the operator. It overrides `peer_addresses`."""
     ca_certificates: str = ""
     secret_hash: bytes = b""
     secret_expire_time: float = 0.0
@@ -73,7 +74,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str = ""
     """The ID that all sites share."""
     timelines: tuple[Timeline, ...] = ()
-    """The history of this site's shared records, oldest first."""
+    """The history of this site's replicated data, oldest first. Each timeline is a period with one primary."""
     superseded_by: int = 0
     """The number of the timeline that fenced this site."""
     links: dict[str, Link] = {}
@@ -85,7 +86,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     copies: int = 0
     """The number of full copies that this site has installed."""
     needs_report: bool = False
-    """Whether this site has lost writes, those after `surviving`, and has not listed them yet."""
+    """Whether this site has yet to build the loss report of its writes after `surviving`."""
     surviving: Position | None = None
     """The last position of this site's log that the new primary's history includes, if it is known."""
     needs_snapshot: bool = False
@@ -106,7 +107,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_secondary(self) -> bool:
-        """Return whether another site writes the shared records."""
+        """Return whether this site is a secondary, which includes a demoted or fenced primary."""
         return self.phase not in {Phase.DISABLED, Phase.RUNNING}
 
     @property
@@ -143,7 +144,7 @@ class SiteStore:
     """
 
     def __init__(self, barrier: Barrier, *, is_restoring: Callable[[], bool] = lambda: False) -> None:
-        """Start disabled. `is_restoring` returns whether a restore has already read the state that it will put back."""
+        """Start disabled. `is_restoring` returns whether a running snapshot restore would overwrite a state change."""
         self.barrier = barrier
         self._is_restoring = is_restoring
         self.state = _DISABLED
@@ -160,7 +161,7 @@ class SiteStore:
         """Pick up an applied change of the state."""
         barrier = self.barrier
         generation = barrier.generation("config")
-        if generation == self._generation or barrier.is_sealed or barrier.keys.is_behind:
+        if generation == self._generation or barrier.is_sealed or barrier.keys.is_root_key_stale:
             return
         try:
             barrier.keys.refresh()

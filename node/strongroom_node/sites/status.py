@@ -77,7 +77,7 @@ def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:
 def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
     """Yield the readings of an unsealed node with replication."""
     state = context.store.state
-    if context.barrier.is_sealed or context.barrier.keys.is_behind or state.phase is Phase.DISABLED:
+    if context.barrier.is_sealed or context.barrier.keys.is_root_key_stale or state.phase is Phase.DISABLED:
         return
     yield MetricReading("core.replication.dr.primary", float(not state.is_secondary))
     yield MetricReading("core.replication.dr.secondary", float(state.is_secondary))

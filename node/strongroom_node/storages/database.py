@@ -15,13 +15,13 @@ from strongroom_cluster.database.store import DatabaseSettings, open_database_st
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import validate_address, validate_node_id
 from strongroom_node.config.addresses import split_address
-from strongroom_node.config.local_copy import claim_legacy_directory
+from strongroom_node.config.default_directory import claim_legacy_directory
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.registration.lock import SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN, ConsulLock
 from strongroom_node.runtime.cluster.database import DatabaseBackend
-from strongroom_node.storages.membership import extract_dial_address, load_or_create_node_id
+from strongroom_node.storages.raft_settings import extract_dial_address, load_or_create_node_id
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.metrics import get_hostname
 from strongroom_storage.errors import StoreLocked

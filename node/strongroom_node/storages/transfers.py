@@ -22,7 +22,7 @@ from strongroom_cluster.transfer import (
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.storages.database import build_dialect
-from strongroom_node.storages.membership import build_raft_settings
+from strongroom_node.storages.raft_settings import build_raft_settings
 
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-node cluster to apply the rest of its log."""
@@ -44,7 +44,7 @@ def _require_directory(config: ServerConfig) -> Path:
 
 
 def _require_source_directory(config: ServerConfig) -> Path:
-    """Return a directory that exists. Opening a store would create a mistyped one."""
+    """Return the source directory, which must exist: opening a store at a mistyped path would create it."""
     if not (path := _require_directory(config)).is_dir():
         raise ConfigInvalid(f"the source {path} is not a directory")
     return path

@@ -87,7 +87,7 @@ class SecretsManager:
         return None
 
     async def delete(self, name: str, receipt: Receipt) -> None:
-        """Delete a secret without a recovery window, during which its name could not be used again."""
+        """Delete a secret immediately, because a recovery window would block the reuse of its name."""
         try:
             if receipt.get("token"):
                 await self._create(name, "", receipt)
@@ -171,7 +171,7 @@ class SecretsManager:
 
 
 def _is_name_being_deleted(error: aws.AWSErrorResponse) -> bool:
-    """Return whether `CreateSecret` found its name held by a deleted secret, which can last for up to 30 days."""
+    """Return whether `CreateSecret` failed because a secret of that name is pending deletion (up to 30 days)."""
     return error.code == "InvalidRequestException" and "already scheduled for deletion" in error.reason
 
 

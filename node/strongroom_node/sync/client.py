@@ -97,7 +97,7 @@ class ClientCache:
         await self.evict(destination.key)
         client = await create_client(destination, owner, system)
         if self._is_closed:
-            await client.close()  # it still works, without a pool
+            await client.close()  # a closed client still works, but without a connection pool
         else:
             self._clients[destination.key] = (settings, client)
         return client

@@ -14,7 +14,7 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES, Destinatio
 from strongroom_node.sync.records import SECRET_KEY, SECRET_PATH, Association, Destination
 
 KEYS_MAX: Final = 200
-"""Most keys in a secret with `secret-key` granularity. One transaction claims all their names, in about 10 ms."""
+"""Maximum keys in a secret with `secret-key` granularity. One transaction claims all their names, in about 10 ms."""
 KEY_CHARACTERS_MAX: Final = 512
 """Length limit of a secret's key, equal to the longest remote name that any destination allows."""
 
@@ -109,7 +109,7 @@ def _build_fields(destination: Destination, association: Association, namespace:
 
 
 def _split_secret(body: bytes, granularity: str) -> list[SecretCopy]:
-    body = msgspec.json.format(body, indent=-1)  # the store has the writer's white space, which counts against limits
+    body = msgspec.json.format(body, indent=-1)  # minify: stored whitespace would count against the size limit
     if granularity == SECRET_PATH:
         return [SecretCopy("", body.decode())]
     values = msgspec.json.decode(body, type=dict[str, msgspec.Raw])  # numbers keep their digits

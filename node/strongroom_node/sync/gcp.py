@@ -21,7 +21,7 @@ from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
 
 API: Final = "https://secretmanager.googleapis.com/v1"
 STALE_VERSIONS_MAX: Final = 16
-"""Most old versions that one write destroys. Several exist only after lost responses or another client's writes."""
+"""Maximum old versions that one write destroys. Several exist only after lost responses or another client's writes."""
 
 _LABEL_CHARACTERS_MAX: Final = 63
 _UNKNOWN_OWNER_HINT: Final = "delete it in GCP, or grant secretmanager.secrets.get if this destination created it"

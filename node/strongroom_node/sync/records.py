@@ -41,7 +41,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     is_abandoned: bool = False
     """Whether the deletion leaves the remote secrets in place."""
     sweep_after: str | None = None
-    """The sweep's cursor: associations with a greater secret ID are still to be queued. None if no sweep runs."""
+    """The last secret ID queued by the sweep, a pass that queues all associations. None if no sweep is running."""
     is_sweep_forced: bool = False
     """Whether the sweep also sends the secrets that have not changed."""
 

@@ -100,7 +100,7 @@ class SyncStore:
         tx.at(self.view).delete(f"destinations/{key}")
 
     def start_sweep(self, tx: Transaction, destination: Destination, *, is_forced: bool = False) -> None:
-        """Write a destination, and have its task queue all of its associations."""
+        """Write a destination, and start a sweep: a background pass that queues all of its associations."""
         is_forced = is_forced or destination.is_sweep_forced
         self.put_destination(tx, replace(destination, sweep_after="", is_sweep_forced=is_forced))
         self.schedule_task(tx, destination.key)
@@ -229,6 +229,6 @@ class SyncStore:
         task_key = build_task_key(self._get_system_accessor(), TASK_KIND, key)
         due_at = self._now()
         if (stored := self._tasks.get(task_key)) is not None:
-            # A running task overwrites its record if that is unchanged, so the due time must always change.
+            # Always change the due time: a running task overwrites an unchanged record, which would lose this wake-up.
             due_at = min(due_at, math.nextafter(stored.at, 0))
         self._tasks.put(tx, task_key, Task(at=due_at, system=key))

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the state of each external system, and the numbers of requests and leases that wait for it."""
+    """Return each external system's state, with its queued requests and pending lease revocations as counts."""
     await engine.components.router.open_routes()
     configured = engine.components.connections.list_configured(engine.components.router)
     return Response(data={"connections": [await _describe_connection(engine, system) for system in configured]})

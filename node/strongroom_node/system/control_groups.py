@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 AUTHORIZATIONS_MAX: Final = 128
-"""Maximum authorizations of one request. Each check of the request resolves all of them."""
+"""Maximum authorizations of one request. Each approval check looks up every approver's entity."""
 
 _LISTING_BATCH_SIZE: Final = 16
 """How many requests a listing describes between yields to the event loop, which takes about a millisecond."""
 
 
 class _Reviewer:
-    """The caller of these paths, and what it may do with a pending request."""
+    """The caller of a control group path, with checks of its role in a pending request: requester or approver."""
 
     def __init__(self, components: Components, request: Request, acl: ACL, reason: str = "") -> None:
         if request.auth is None:
@@ -54,7 +54,7 @@ class _Reviewer:
         )
 
     def has_approved(self, pending: PendingRequest) -> bool:
-        """Return whether the caller's entity is among the authorizations."""
+        """Return whether the caller's entity has already approved the request."""
         approvers = self._approvals.approvers
         return any(approvers.is_same_entity(self.participant, approver) for approver in pending.authorizations)
 
@@ -112,7 +112,7 @@ async def _load_acl(components: Components, request: Request) -> ACL:
 
 
 async def _authorize_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:
-    """Authorize any token without a `deny` on the path, even if a control group or MFA on `*` covers the path."""
+    """Allow any token unless a policy denies the path. Control group and MFA requirements are ignored here."""
     acl = await authorize_self_service(components, request, ignores_conditions=True)
     return _Reviewer(components, request, acl, reason)
 

@@ -27,12 +27,12 @@ class SharedSystemState:
         self._roster = Roster(barrier, time.monotonic)
 
     def has_uniform_version(self) -> bool:
-        """Return whether every node of the cluster last reported the version of this one."""
+        """Return whether every node of the cluster last reported the same product version as this node."""
         return all(record.version == PRODUCT_VERSION for record in self._roster.all().values())
 
 
 class SystemEngine(Engine):
-    """The system backend. It alone can access its entire namespace and, in the root namespace, the entire node."""
+    """The system backend: the only engine with access to all components of its namespace and, in root, the node."""
 
     def __init__(
         self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState

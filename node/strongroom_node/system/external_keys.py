@@ -61,10 +61,10 @@ def _require_key(source: StorageView | Transaction, request: Request) -> KeyMapp
     return key
 
 
-def _merge_values(before: Mapping[str, Any], request: Request, *own_fields: str) -> dict[str, Any]:
+def _merge_values(before: Mapping[str, Any], request: Request, *excluded_fields: str) -> dict[str, Any]:
     """Return the provider's new values. A write replaces all values; a patch merges them, and null removes a value."""
     values = {**before, **request.data} if request.operation is Operation.PATCH else request.data
-    return {name: value for name, value in values.items() if value is not None and name not in own_fields}
+    return {name: value for name, value in values.items() if value is not None and name not in excluded_fields}
 
 
 @contextmanager
@@ -159,7 +159,7 @@ async def read_key(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def write_key(engine: "SystemEngine", request: Request) -> None:
-    """Create, replace or patch a key. Its grants stay."""
+    """Create, replace or patch a key. Its grants are preserved."""
     view, path, config_name = _get_view(engine), _get_key_path(request), _get_config_name(request)
     config = _require_config(view, request)
     before = _require_key(view, request) if request.operation is Operation.PATCH else None
@@ -201,7 +201,7 @@ async def list_grants(engine: "SystemEngine", request: Request) -> Response | No
 
 
 async def add_grant(engine: "SystemEngine", request: Request) -> None:
-    """Let the mount that is now at a path use a key."""
+    """Grant the use of a key to the mount that is currently at a path."""
     path = normalize_mount_path(request.get("mount"))
     with _get_view(engine).transaction() as tx:
         key = _require_key(tx, request)

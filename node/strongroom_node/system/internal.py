@@ -4,8 +4,8 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.policy.acl import INLINE_BYTES_MAX
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.policy.acl import INLINE_COMPILE_BYTES_MAX
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -50,9 +50,9 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
         else:
             continue
         if mount.is_auth:
-            auth_mounts[path.removeprefix("auth/")] = encode_if_many(description, len(mounts))
+            auth_mounts[path.removeprefix("auth/")] = pre_encode_if_many_records(description, len(mounts))
         else:
-            secret_mounts[path] = encode_if_many(description, len(mounts))
+            secret_mounts[path] = pre_encode_if_many_records(description, len(mounts))
     return Response(data={"auth": auth_mounts, "secret": secret_mounts})
 
 
@@ -85,7 +85,7 @@ async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Respon
         raise PermissionDenied
     acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
     describe = partial(acl.describe_resultant, engine.components.namespace.path)
-    is_small = acl.size_bytes <= INLINE_BYTES_MAX
+    is_small = acl.size_bytes <= INLINE_COMPILE_BYTES_MAX
     return Response(data=describe() if is_small else await engine.components.policies.offload(describe))
 
 

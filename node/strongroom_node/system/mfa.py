@@ -17,7 +17,7 @@ _TEXT_CHARACTERS_MAX: Final = 8192
 
 
 class _MFAPayload(Map):
-    """A map from an unauthenticated client. As a string it has a length limit, which applies before decoding."""
+    """A map field for unauthenticated input. If it is sent as a string, its length is checked before decoding."""
 
     __slots__ = ()
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 METADATA_KEYS_MAX: Final = 64
 METADATA_KEY_BYTES_MAX: Final = 128
 METADATA_VALUE_BYTES_MAX: Final = 512
-"""The limits of a KV secret's custom metadata."""
+"""The limits on a namespace's custom metadata, which equal those for a KV secret."""
 
 _KEY_NOT_SET: Final = "(not set)"  # what Vault's CLI sends without -unlock-key
 

@@ -1,4 +1,4 @@
-"""Every path below `sys/`, gathered from their groups, and the engine type that serves them."""
+"""The paths below `sys/`, collected from all handler modules, and the engine type that serves them."""
 
 from typing import TYPE_CHECKING
 

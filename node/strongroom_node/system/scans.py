@@ -8,7 +8,7 @@ from typing import Final
 
 SLICE_SECONDS: Final = 0.002
 
-SAVED_ENTRIES_MAX: Final = 250_000
+CACHED_TABLE_ENTRIES_MAX: Final = 250_000
 """Maximum entries of the one lookup table that a process caches: about 50 MB, or 150 MB with the longest names."""
 
 
@@ -22,7 +22,7 @@ class ScanScheduler:
 
     def cache_lookup_table(self, cursor: str, table: dict[str, str]) -> None:
         """Cache a scan's lookup table for the request that continues at `cursor`. This evicts any other table."""
-        is_small = len(table) <= SAVED_ENTRIES_MAX
+        is_small = len(table) <= CACHED_TABLE_ENTRIES_MAX
         self._tables_by_cursor = {cursor: table} if is_small else {}
 
     def pop_lookup_table(self, cursor: str) -> dict[str, str] | None:

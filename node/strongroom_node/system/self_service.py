@@ -10,7 +10,7 @@ from strongroom_node.sdk.request import Operation, Request
 async def authorize_self_service(components: Components, request: Request, *, ignores_conditions: bool = False) -> ACL:
     """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` or conditions for the request's path.
 
-    A use-limited token is rejected: the pipeline counts no use on such paths, so the token could call them forever.
+    A use-limited token is rejected: these paths do not decrement `num_uses`, so the token could call them forever.
     """
     if request.auth is None:
         raise PermissionDenied

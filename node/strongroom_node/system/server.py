@@ -28,13 +28,13 @@ async def list_version_history(engine: "SystemEngine", _request: Request) -> Res
 
 async def list_loggers(engine: "SystemEngine", _request: Request) -> Response:
     """Return the level of every logger."""
-    return Response(data=dict(engine.core.host.log_levels()))
+    return Response(data=dict(engine.core.host.get_log_levels()))
 
 
 async def read_logger(engine: "SystemEngine", request: Request) -> Response | None:
     """Return the level of one logger."""
     name = request.get("name")
-    level = engine.core.host.log_levels().get(name)
+    level = engine.core.host.get_log_levels().get(name)
     return None if level is None else Response(data={name: level})
 
 

@@ -180,6 +180,6 @@ PATHS = allow_in_namespaces(
             "after": Text("Cursor of the next page; absent on the last page."),
         },
         help="Read all settings that the token may read.",
-        description="Each may be written back to its path. Secret fields are omitted, and a write preserves them.",
+        description="A setting can be written to its path. Secret fields are omitted, and a write preserves them.",
     ),
 )

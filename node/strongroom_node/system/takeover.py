@@ -1,4 +1,7 @@
-"""`sys/takeover`: the report of `operator takeover`, and the end of the hold."""
+"""`sys/takeover`: the report of `operator takeover`, and activation of the cluster.
+
+Until it is activated, the cluster is on hold: it does not modify external systems.
+"""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,8 @@
-"""The contexts of a converter: the whole conversion, one namespace, or one mount."""
+"""The contexts of a converter: the whole conversion, one namespace, or one mount.
+
+An *item* is a group of source records that is converted atomically. A record is *carried* (converted), *obsolete* (no
+longer needed) or *omitted* (not converted, and reported to the operator).
+"""
 
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
@@ -24,7 +28,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceLease:
-    """The lease of a secret. `internal` is its `internal_data`, which the item checks for unread fields.
+    """The lease of a secret. `internal` is its `internal_data`; the lease is omitted if that has unread fields.
 
     The field `secret_type` already counts as read. `data` is the response that the client received. It holds the
     secret itself, so copy only names from it.

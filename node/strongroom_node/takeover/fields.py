@@ -1,6 +1,6 @@
 """Typed access to a source record that tracks which fields were read.
 
-A field that no converter reads may be a restriction, so an item is carried only if all such fields have their zero
+A field that no converter reads may restrict access, so an item is carried only if all such fields have their zero
 value. Each getter returns Go's zero value for an absent field, and raises FormatInvalid for one of another type.
 """
 
@@ -10,7 +10,7 @@ from typing import Any, Final, Self, TypeVar
 
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.takeover.errors import FormatInvalid
-from strongroom_node.takeover.formats.go_json import NANOSECONDS, ZERO_TIME, decode_json, parse_time
+from strongroom_node.takeover.formats.go_json import NANOSECONDS_PER_SECOND, ZERO_TIME, decode_json, parse_time
 from strongroom_node.takeover.formats.protobuf import WireValue, decode_message
 
 T = TypeVar("T")
@@ -24,7 +24,7 @@ class JSONFields:
     __slots__ = ("_children", "_prefix", "_read_fields", "_values")
 
     def __init__(self, values: Any, prefix: str = "") -> None:
-        """Wrap a decoded object; None is an empty one. `prefix` precedes the field names in messages."""
+        """Wrap a decoded object; None is an empty one. `prefix` precedes the field names in error messages."""
         if values is not None and type(values) is not dict:
             raise FormatInvalid(f"{prefix[:-1] or 'a record'} is not a JSON object")
         self._values: dict[str, Any] = values or {}
@@ -87,7 +87,7 @@ class JSONFields:
         """Return a duration in seconds, from a `time.Duration` in nanoseconds or from a string such as `30m0s`."""
         value = self.raw(*names)
         if type(value) is not str:
-            return self._get_int64(names) / NANOSECONDS
+            return self._get_int64(names) / NANOSECONDS_PER_SECOND
         try:
             return parse_duration(value)
         except DurationInvalid:
@@ -178,7 +178,7 @@ class ProtobufFields:
     __slots__ = ("_children", "_prefix", "_read_fields", "_values")
 
     def __init__(self, data: bytes, prefix: str = "") -> None:
-        """Decode a message. `prefix` precedes the field numbers in messages. Raises FormatInvalid."""
+        """Decode a message. `prefix` precedes the field numbers in error messages. Raises FormatInvalid."""
         self._values = decode_message(data)
         self._prefix = prefix
         self._read_fields: set[int] = set()
@@ -235,7 +235,7 @@ class ProtobufFields:
         return messages[0] if messages else ProtobufFields(b"")
 
     def messages(self, number: int) -> "list[ProtobufFields]":
-        """Return a repeated message, whose fields are tracked too. A map entry has its key in 1 and value in 2."""
+        """Return a repeated message, whose fields are tracked too. A map's entries use fields 1 (key), 2 (value)."""
         if number not in self._children:
             prefix = f"{self._prefix}{number}."
             self._children[number] = [ProtobufFields(value, prefix) for value in self._list_delimited(number)]

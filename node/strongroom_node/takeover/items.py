@@ -42,10 +42,10 @@ class Section:
         return self.store.scan(self.prefix + prefix, include_processed=include_processed)
 
     def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
-        """Start an item, to use in a `with` block.
+        """Start the atomic conversion of one item, such as a role. Use the result in a `with` block.
 
-        `path` is its API path below this section's, and `kind` the plural under which the report counts it. If an
-        essential item is omitted, so is its whole mount.
+        `path` is the item's API path relative to this section. `kind` is the category in which the report counts the
+        item, such as "roles". If an essential item is omitted, so is its whole mount.
         """
         return Item(self, path, kind, is_essential=is_essential)
 
@@ -129,7 +129,10 @@ class Item:
         return self.track(ProtobufFields(self.read(record)))
 
     def track(self, fields: Fields) -> Fields:
-        """Omit the item if a non-zero field stays unread. `read_json` and `read_protobuf` already call this."""
+        """Track `fields`, so that the item is omitted if a non-zero field stays unread.
+
+        `read_json` and `read_protobuf` already call this.
+        """
         self._tracked_fields.append(fields)
         return fields
 

@@ -15,7 +15,7 @@ SOURCE_KEY_BYTES_MAX: Final = 32_768
 """The maximum key size of bbolt, on which Vault's Raft storage is built."""
 
 _KEY_HEAD_BYTES: Final = 479
-"""A longer key is stored as its first bytes and its SHA-256, which together fill LMDB's limit of 511."""
+"""A longer key is stored as this many leading bytes and its SHA-256, which together fill LMDB's limit of 511 bytes."""
 
 _HEADER: Final = Struct(">IH")
 """The record's number and the length of its key's tail. That tail and the ciphertext follow the header."""
@@ -24,7 +24,11 @@ _PROGRESS_INTERVAL_RECORDS: Final = 2048
 
 
 class Outcome(IntEnum):
-    """The outcome of converting a source record."""
+    """The outcome of converting a source record.
+
+    A *carried* record is converted, an *obsolete* one is dropped because no client can use it, and an *omitted* one
+    cannot be converted, so dropping it needs the operator's consent.
+    """
 
     PENDING = 0
     CARRIED = 1

@@ -18,7 +18,7 @@ from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.config.storage import DATABASE_LOGINS
+from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
@@ -33,7 +33,7 @@ from strongroom_node.takeover.errors import TakeoverFailed, describe_item_error,
 from strongroom_node.takeover.keys import initialize_target
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report
-from strongroom_node.takeover.scratch import SPARE_BYTES, ScratchDirectory
+from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
 from strongroom_node.takeover.source import copy_source
 from strongroom_node.takeover.target import TargetStore
 from strongroom_node.telemetry.metrics import Metrics
@@ -57,14 +57,14 @@ class ProgressCallback(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TakeoverOptions:
-    """The command's input. If `writes` is false, this is a dry run. `consents` are the paths that may be omitted."""
+    """The command's input. Without `write_target`, this is a dry run. `consents` are the paths that may be omitted."""
 
     config_paths: Sequence[str]
     environ: Mapping[str, str]
     read_share: ShareReader
     snapshot_path: str = ""
     source_config_paths: Sequence[str] = ()
-    writes: bool = False
+    write_target: bool = False
     consents: Container[str] = ()
     on_progress: ProgressCallback = lambda _phase, _count, _total: None
     now: Callable[[], float] = time.time
@@ -72,7 +72,7 @@ class TakeoverOptions:
 
 @dataclass(frozen=True, slots=True)
 class DiskSpace:
-    """The bytes that a run needs in a directory, and those that were free before it. A database has no `path`."""
+    """The bytes that a run needs in a directory, and the bytes free before the run. `path` is empty for a database."""
 
     path: str
     needed_bytes: int
@@ -93,7 +93,7 @@ class TakeoverResult:
 
 
 def take_over(options: TakeoverOptions) -> TakeoverResult:
-    """Convert the source, and fill the target if `options.writes` and no consent is missing. Raises TakeoverFailed."""
+    """Convert the source, and write the target unless this is a dry run or lacks consent. Raises TakeoverFailed."""
     try:
         config, storage_type = _load_target_config(options)
         with ExitStack() as stack:
@@ -120,9 +120,9 @@ def _run_steps(
     options: TakeoverOptions, config: ServerConfig, storage_type: str, scratch: ScratchDirectory, runner: asyncio.Runner
 ) -> TakeoverResult:
     transfer = TRANSFERS[storage_type]
-    if options.writes or storage_type not in DATABASE_LOGINS:  # checking a database writes to it
+    if options.write_target or storage_type not in DATABASE_CREDENTIAL_VARIABLES:  # checking a database writes to it
         runner.run(transfer.require_empty(config))
-    directory = config.storage.path if config.storage and storage_type not in DATABASE_LOGINS else ""
+    directory = config.storage.path if config.storage and storage_type not in DATABASE_CREDENTIAL_VARIABLES else ""
     scratch_free_bytes = _measure_free_bytes(str(scratch.path))
     storage_free_bytes = _measure_free_bytes(directory) if directory else 0
     seal = create_seals(config.seals, Metrics())[0]
@@ -148,7 +148,7 @@ def _run_steps(
         target.finish()
     scratch.close()
     missing_consents = sorted(path for path in report.omitted if path not in options.consents)
-    with closing(ScratchStore(target.store.path, SPARE_BYTES)) as state:
+    with closing(ScratchStore(target.store.path, FREE_BYTES_MIN)) as state:
         state.record_count = total = state.backend.count_records()
         state.barrier.unseal(root_key)
         check_store(
@@ -159,14 +159,14 @@ def _run_steps(
             report=document,
             missing_consents=missing_consents,
             scratch_space=DiskSpace(
-                str(scratch.path.parent), scratch.measure_bytes() + SPARE_BYTES, scratch_free_bytes
+                str(scratch.path.parent), scratch.measure_bytes() + FREE_BYTES_MIN, scratch_free_bytes
             ),
             storage_space=DiskSpace(directory, storage_bytes, storage_free_bytes),
             source_seal=keys.seal.type,
             target_seal=seal.kind,
             shares=keys.plan,
         )
-        if options.writes and not missing_consents:
+        if options.write_target and not missing_consents:
             options.on_progress("Writing", 0, total)
             exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _LOG_INDEX_MIN), 1)
             runner.run(transfer.import_state(config, exported))

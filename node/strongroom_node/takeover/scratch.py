@@ -13,7 +13,7 @@ from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import StoreFull
 
-SPARE_BYTES: Final = 64 << 20
+FREE_BYTES_MIN: Final = 64 << 20
 """Space that stays free for other users of the temporary directory."""
 
 _BATCH_RECORDS: Final = 2048
@@ -21,7 +21,7 @@ _BATCH_BYTES: Final = 4 << 20
 """Limits of one LMDB transaction. With a page for each record, it holds at most 12 MiB of dirty pages."""
 
 _ACCESSES_PER_RELEASE: Final = 256
-"""Accesses between two releases of mapped pages. Each maps up to 64 KiB per tree level: 16 to 32 MiB in all."""
+"""Accesses between two releases of mapped pages. An access maps up to 64 KiB per B-tree level: 16 to 32 MiB in all."""
 
 _SCAN_BATCH_RECORDS: Final = 16
 _LARGE_READ_BYTES: Final = 64 << 10
@@ -55,9 +55,9 @@ class ScratchDirectory:
 
     def require_space(self) -> None:
         """Raise StoreFull if the disk is almost full."""
-        if shutil.disk_usage(self.path).free < SPARE_BYTES:
+        if shutil.disk_usage(self.path).free < FREE_BYTES_MIN:
             raise StoreFull(
-                f"less than {SPARE_BYTES >> 20} MiB of disk space is free in {self.path.parent}; set TMPDIR"
+                f"less than {FREE_BYTES_MIN >> 20} MiB of disk space is free in {self.path.parent}; set TMPDIR"
             )
 
     def measure_bytes(self) -> int:

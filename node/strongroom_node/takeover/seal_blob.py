@@ -1,4 +1,4 @@
-"""A value as one of Vault's seals has encrypted it."""
+"""Decode and decrypt the protobuf blobs in which Vault's seals store encrypted values."""
 
 from dataclasses import dataclass
 from typing import Final

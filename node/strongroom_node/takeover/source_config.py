@@ -9,7 +9,7 @@ from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import read_sources
-from strongroom_node.config.storage import decode_storage, describe_missing_login
+from strongroom_node.config.storage import decode_storage, describe_missing_credentials
 from strongroom_node.hcl import HCLError
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.storages import READERS, RecordStream
@@ -39,6 +39,6 @@ def read_storage(config: ServerConfig, environ: Mapping[str, str], runner: Runne
             f"the old storage must be one of {', '.join(READERS)}. For raft, use -from-snapshot; copy any other "
             'storage to PostgreSQL with "vault operator migrate"'
         )
-    if missing := describe_missing_login(storage):
+    if missing := describe_missing_credentials(storage):
         raise TakeoverFailed(f"the old storage: {missing}")
     return READERS[storage.type](storage.settings, environ, runner)

@@ -1,4 +1,4 @@
-"""The converted state: a temporary store behind our barrier, without a journal, and the components over it."""
+"""The converted state: a temporary store behind our barrier, without a journal, and the components that use it."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -69,7 +69,7 @@ class TargetStore:
         self._services = NodeServices(
             barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_external_change, now
         )
-        self.namespaces = NamespaceTree(self._services)  # this also makes the ledger account for each write
+        self.namespaces = NamespaceTree(self._services)  # also records each write in the namespace usage ledger
 
     @property
     def index(self) -> int:

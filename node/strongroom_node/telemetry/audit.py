@@ -16,8 +16,8 @@ def register_audit_metrics(audit_manager: "AuditManager", metrics: Metrics) -> N
     """Register a node's audit metrics."""
     broker = audit_manager.broker
     metrics.watched += [
-        ("audit.log_request_failure", WatchedCounter(lambda: broker.requests_lost)),
-        ("audit.log_response_failure", WatchedCounter(lambda: broker.responses_lost)),
+        ("audit.log_request_failure", WatchedCounter(lambda: broker.request_failures)),
+        ("audit.log_response_failure", WatchedCounter(lambda: broker.response_failures)),
         ("audit.spool.write", WatchedSummary(audit_manager.writer.write_seconds, _MILLISECONDS_PER_SECOND)),
     ]
     metrics.readings.append(lambda: _collect_readings(audit_manager))

@@ -53,8 +53,8 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
 def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -> Iterator[MetricReading]:
     """Yield the readings for one scrape. All but the snapshot metrics are also available while sealed."""
     log = store.log
-    yield MetricReading("ha.rpc.client.forward.in_flight", store.peer_connections.forwarded_waiting)
-    yield MetricReading("ha.rpc.server.forward.in_flight", store.peer_connections.forwarded_running)
+    yield MetricReading("ha.rpc.client.forward.in_flight", store.peer_connections.outgoing_forward_count)
+    yield MetricReading("ha.rpc.server.forward.in_flight", store.peer_connections.incoming_forward_count)
     yield MetricReading("raft.apply.waiting", store.group_commit.queued_count)
     yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
     yield MetricReading("raft.disk.full", 1.0 if log.core.space.disk_status else 0.0)

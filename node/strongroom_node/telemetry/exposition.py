@@ -93,10 +93,10 @@ def _format_aggregate(name: str, interval: IntervalStats, labels: dict[str, str]
         "Count": interval.count,
         "Rate": interval.total / INTERVAL_SECONDS,
         "Sum": interval.total,
-        "Min": interval.low,
-        "Max": interval.high,
+        "Min": interval.min,
+        "Max": interval.max,
         "Mean": interval.mean,
-        "Stddev": interval.deviation,
+        "Stddev": interval.stddev,
         "Labels": labels,
     }
 

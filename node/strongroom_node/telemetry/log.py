@@ -24,12 +24,12 @@ NAMES: Final = (
 
 LOGGERS_MAX: Final = 256
 _ABOVE_ALL_LEVELS: Final = 100
-"""A level above all others."""
+"""A threshold that no message reaches, used while there is no subscriber."""
 
 _EVENT_KEY: Final = "event"
 
 _NODE_LOGGERS: Final = ("audit", "core.", "replication", "seal", "server", "storage", "telemetry")
-"""Prefixes of the loggers that never concern one namespace, even in a callback that a tenant's write has scheduled."""
+"""Prefixes of node-wide loggers. They get no `namespace` field, even in a callback scheduled by a tenant's write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +46,9 @@ class LogSettings:
 
 def parse_level(text: str) -> str | None:
     """Return the level for any of Vault's level names, or None if the name is unknown."""
-    word = text.strip().lower()
-    word = _LEVEL_ALIASES.get(word, word)
-    return word if word in LEVELS else None
+    level = text.strip().lower()
+    level = _LEVEL_ALIASES.get(level, level)
+    return level if level in LEVELS else None
 
 
 def get_display_name(logger_name: str) -> str:
@@ -121,7 +121,7 @@ class ServerLog:
     ) -> None:
         """Open the log file, if one is configured. Raises OSError.
 
-        `stream` defaults to standard error. `get_tenant_id` returns the namespace that a line belongs to, or "".
+        `stream` defaults to standard error. `get_tenant_id` returns the ID of a line's namespace, or "".
         """
         self._get_tenant_id = get_tenant_id
         self._stream = sys.stderr if stream is None else stream
@@ -275,7 +275,7 @@ class ServerLog:
     def _write_event(self, logger: Any, method: str, fields: structlog.typing.EventDict) -> str:
         named_log: _NamedLog = logger
         if (namespace_id := self._get_tenant_id()) and not named_log.name.startswith(_NODE_LOGGERS):
-            fields.setdefault("namespace", namespace_id)  # a mount's path alone could be any tenant's, or root's
+            fields.setdefault("namespace", namespace_id)  # a mount's path alone does not identify the namespace
         self.write(method, named_log.name, str(fields.pop(_EVENT_KEY, "")), fields)
         raise structlog.DropEvent
 

@@ -21,19 +21,19 @@ def resolve_log_path(configured_path: str) -> Path:
 
 
 class LogFile:
-    """A log file that is rotated after `bytes_max` bytes or `seconds_max` seconds; 0 disables either limit.
+    """A log file that is rotated after `bytes_max` bytes or `age_seconds_max` seconds; 0 disables either limit.
 
     A rotated file has its rotation time, in nanoseconds, added to its name. `files_max` rotated files are retained: 0
     keeps all, and a negative number keeps none. `now` returns Unix seconds.
     """
 
     def __init__(
-        self, path: Path, bytes_max: int, seconds_max: float, files_max: int, now: Callable[[], float]
+        self, path: Path, bytes_max: int, age_seconds_max: float, files_max: int, now: Callable[[], float]
     ) -> None:
         """Open the file. Raises OSError."""
         self.path = path
         self._bytes_max = bytes_max
-        self._seconds_max = seconds_max
+        self._age_seconds_max = age_seconds_max
         self._files_max = files_max
         self._now = now
         self._descriptor = -1
@@ -78,7 +78,7 @@ class LogFile:
     def _needs_rotation(self, added_bytes: int) -> bool:
         if 0 < self._bytes_max < self._size + added_bytes and self._size:
             return True
-        return self._seconds_max > 0 and self._size > 0 and self._now() - self._opened_at >= self._seconds_max
+        return self._age_seconds_max > 0 and self._size > 0 and self._now() - self._opened_at >= self._age_seconds_max
 
     def _rotate_file(self) -> None:
         self.close()

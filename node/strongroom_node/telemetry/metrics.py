@@ -51,6 +51,7 @@ class MetricsSettings:
     host_label: str = ""
     """The `host` label of every series; empty without `enable_hostname_label`."""
     allows_by_default: bool = True
+    """Whether a metric that matches none of the prefix `filters` is exported."""
     filters: tuple[str, ...] = ()
     series_max: int = 500
     prometheus_retention_seconds: float = 86_400.0
@@ -58,7 +59,7 @@ class MetricsSettings:
     usage_period_seconds: float = 600.0
     """0 disables the usage gauges."""
     lease_bucket_seconds: float = 3600.0
-    lease_buckets: int = 168
+    lease_bucket_count: int = 168
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,13 +79,13 @@ class Metrics:
         settings: MetricsSettings | None = None,
         now: Callable[[], float] = time.time,
         *,
-        cluster: Callable[[], str] = str,
+        get_cluster_name: Callable[[], str] = str,
         pids: Callable[[], list[int]] = lambda: [os.getpid()],
     ) -> None:
-        """Set up the registry. `now` returns Unix seconds, `cluster` the cluster name and `pids` the node's PIDs."""
+        """Set up the registry. `now` returns Unix seconds, and `pids` the node's PIDs."""
         self.settings = settings or MetricsSettings()
         self._now = now
-        self._cluster = cluster
+        self._get_cluster_name = get_cluster_name
         self._pids = pids
         self.readings: list[Callable[[], Iterable[MetricReading]]] = []
         self.usage: list[MetricReading] = []
@@ -113,7 +114,7 @@ class Metrics:
         """Set a gauge. Prefer `readings` for a value that can be read at any time."""
         self._gauges[name][_normalize_labels(name, labels)] = value
 
-    def record_handled(self, request: Request, response: Response | None, duration_seconds: float) -> None:
+    def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""
         mount = request.mount
         if mount is None:
@@ -281,7 +282,7 @@ class Metrics:
     def _build_family(self, name: str, points: list[MetricPoint]) -> MetricFamily:
         declaration = _DECLARATIONS_BY_NAME[name]
         if "cluster" in declaration.labels:
-            cluster = ("cluster", self._cluster())
+            cluster = ("cluster", self._get_cluster_name())
             points = [replace(point, labels=tuple(sorted((*point.labels, cluster)))) for point in points]
         return MetricFamily(name, declaration.kind, declaration.help, points)
 

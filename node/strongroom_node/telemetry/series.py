@@ -28,13 +28,13 @@ K = TypeVar("K", bound=Hashable)
 
 @dataclass(frozen=True, slots=True)
 class IntervalStats:
-    """Statistics of one interval. `low`, `high` and `deviation` cover only the latest `RING_SIZE` observations."""
+    """Statistics of one interval. `min`, `max` and `stddev` cover only the latest `RING_SIZE` observations."""
 
     count: int = 0
     total: float = 0.0
-    low: float = 0.0
-    high: float = 0.0
-    deviation: float = 0.0
+    min: float = 0.0
+    max: float = 0.0
+    stddev: float = 0.0
 
     @property
     def mean(self) -> float:
@@ -64,8 +64,8 @@ class _BaseCounter:
     def interval(self) -> IntervalStats:
         """Return the last complete interval, or the current one before the first tick."""
         increase = self._last_increase if self._has_ticked else self.value
-        unit = 1.0 if increase else 0.0
-        return IntervalStats(round(increase), increase, unit, unit)
+        sample_value = 1.0 if increase else 0.0  # the increase is reported as that many samples of 1
+        return IntervalStats(round(increase), increase, sample_value, sample_value)
 
 
 class Counter(_BaseCounter):
@@ -141,8 +141,8 @@ class _BaseSummary:
             return IntervalStats()
         values = self._get_latest_values(count)
         mean = sum(values) / len(values)
-        deviation = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
-        return IntervalStats(count, self.total - self._interval_start_total, min(values), max(values), deviation)
+        stddev = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
+        return IntervalStats(count, self.total - self._interval_start_total, min(values), max(values), stddev)
 
 
 class Summary(_BaseSummary):

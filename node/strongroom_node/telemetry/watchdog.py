@@ -43,7 +43,10 @@ _log = structlog.get_logger("server.watchdog")
 
 @dataclass(slots=True)
 class StallLogLimit:
-    """A rate limit: logs `LINES_PER_WINDOW_MAX` stalls per window, then only those twice as long as the longest."""
+    """A rate limit: logs `LINES_PER_WINDOW_MAX` stalls per window, then only much longer stalls.
+
+    Above the limit, a stall is logged if it lasts at least twice as long as the window's longest logged stall.
+    """
 
     window_start: float = -WINDOW_SECONDS
     lines: int = 0
@@ -94,16 +97,16 @@ class StallWatchdog:
             stopped.set()
 
     def _report_stall(self, started_at: float, cpu_seconds: float) -> None:
-        seconds = self._heartbeat - started_at
-        self._record_stall(seconds * 1000)
-        omitted = self._log_limit.admit(self._heartbeat, seconds)
+        stall_seconds = self._heartbeat - started_at
+        self._record_stall(stall_seconds * 1000)
+        omitted = self._log_limit.admit(self._heartbeat, stall_seconds)
         if omitted is None:
             return
-        sampled_after, sample = self._sample
-        fields = {"duration_ms": round(seconds * 1000), "cpu_ms": round(cpu_seconds * 1000)}
+        sample_heartbeat, sample = self._sample
+        fields = {"duration_ms": round(stall_seconds * 1000), "cpu_ms": round(cpu_seconds * 1000)}
         if omitted:
             fields["omitted"] = omitted
-        _log.warning("event loop stalled", **fields, **(sample if sampled_after == started_at else {}))
+        _log.warning("event loop stalled", **fields, **(sample if sample_heartbeat == started_at else {}))
 
     def _sample_stalls(self, loop: asyncio.AbstractEventLoop, thread_id: int, stopped: threading.Event) -> None:
         """Sample a stall whenever its duration has doubled, so that the last sample is from its second half."""
@@ -112,21 +115,21 @@ class StallWatchdog:
             delay = FIRST_SAMPLE_SECONDS
             is_logged = False
             while not stopped.wait(min(heartbeat + delay - time.monotonic(), FIRST_SAMPLE_SECONDS)):
-                seconds = time.monotonic() - heartbeat
+                stall_seconds = time.monotonic() - heartbeat
                 if self._heartbeat != heartbeat:
                     break
-                if seconds < delay:
+                if stall_seconds < delay:
                     continue
                 sample = _describe_activity(loop, thread_id)
                 self._sample = heartbeat, sample
-                if seconds >= STUCK_SECONDS and not is_logged:
+                if stall_seconds >= STUCK_SECONDS and not is_logged:
                     is_logged = True
-                    _log.error("event loop is stuck", duration_ms=round(seconds * 1000), **sample)
-                delay = 2 * seconds if is_logged else min(2 * seconds, STUCK_SECONDS)
+                    _log.error("event loop is stuck", duration_ms=round(stall_seconds * 1000), **sample)
+                delay = 2 * stall_seconds if is_logged else min(2 * stall_seconds, STUCK_SECONDS)
 
 
 def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[str, Any]:
-    """Return log fields for what a loop's thread is doing. They omit variable values and URL captures."""
+    """Return log fields for what a loop's thread is doing. They omit variable values and path parameters."""
     task = asyncio.current_task(loop)
     frames = list(_walk_stack(thread_id))
     relevant_frames = [frame for frame in frames if not frame.f_code.co_filename.startswith("<frozen importlib")][
@@ -138,7 +141,7 @@ def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[
     )
     request = _find_request(frames)
     if request is None:
-        # The rest of a task's name may be that of a secret or a role.
+        # After the first slash, a task's name may contain the name of a secret or a role.
         return {"stack": stack} if task is None else {"task": task.get_name().partition("/")[0], "stack": stack}
     mount = "" if request.mount is None else request.mount.path
     return {

@@ -77,17 +77,17 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
     return token
 
 
-def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> TokenEntry | None:
+def decrypt_token(key: bytes, token: str, token_key: str, namespace_id: str = "") -> TokenEntry | None:
     """Decrypt a batch token, or return None if this cluster did not issue it. The caller must check for expiry.
 
-    `token_key` becomes the entry's key. `home` is the ID of the namespace that `key` belongs to, or "" for root.
+    `token_key` becomes the entry's key. `namespace_id` identifies the namespace of `key`, and is "" for root.
     """
     if len(token) > TOKEN_CHARACTERS_MAX or not token.startswith(BATCH_PREFIX):
         return None
     text = token[len(BATCH_PREFIX) :]
-    if home:
+    if namespace_id:
         text, _, suffix = text.rpartition(".")
-        if suffix != home:
+        if suffix != namespace_id:
             return None
     blob = decode_canonical_base64url(text)
     if len(blob) < _HEADER_BYTES + _TAG_BYTES or blob[:1] != _VERSION:
@@ -99,7 +99,7 @@ def decrypt_token(key: bytes, token: str, token_key: str, home: str = "") -> Tok
     except (InvalidTag, msgspec.DecodeError):
         return None
     # Root batch tokens are never issued, so this one would have been forged with a stolen key.
-    return None if ROOT in claims.policies else _build_entry(claims, token_key, home)
+    return None if ROOT in claims.policies else _build_entry(claims, token_key, namespace_id)
 
 
 def decode_canonical_base64url(text: str) -> bytes:
@@ -118,7 +118,7 @@ def _derive_cipher(key: bytes, header: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, _CONTEXT + header[1 : 1 + _SALT_BYTES], "sha256"))
 
 
-def _build_entry(claims: BatchClaims, token_key: str, home: str) -> TokenEntry:
+def _build_entry(claims: BatchClaims, token_key: str, namespace_id: str) -> TokenEntry:
     return TokenEntry(
         key=token_key,
         parent=claims.parent,
@@ -135,5 +135,5 @@ def _build_entry(claims: BatchClaims, token_key: str, home: str) -> TokenEntry:
         bound_cidrs=claims.bound_cidrs,
         no_default_policy=claims.no_default_policy,
         ttl=claims.ttl,
-        namespace=home,
+        namespace=namespace_id,
     )

@@ -102,14 +102,16 @@ def require_parent(parent: TokenEntry | None) -> TokenEntry:
     return parent
 
 
-def restrict_to_namespace(token_request: TokenRequest, parent: TokenEntry, home: str, *, is_sudo: bool) -> TokenEntry:
-    """Return the parent, reduced to what a token of the namespace `home` may inherit. Raises BadRequest.
+def restrict_to_namespace(
+    token_request: TokenRequest, parent: TokenEntry, namespace_id: str, *, is_sudo: bool
+) -> TokenEntry:
+    """Return the parent, reduced to what a token in the given namespace may inherit. Raises BadRequest.
 
-    An ancestor's token passes on neither its policy names, which mean something else here, nor its entity.
+    A parent from an ancestor namespace passes on neither its entity nor its policies, whose names are per namespace.
     """
     if token_request.id:
         raise BadRequest("token IDs can only be manually specified in the root namespace")
-    if parent.namespace == home:
+    if parent.namespace == namespace_id:
         return parent
     if not is_sudo:
         raise BadRequest("root or sudo privileges required to directly generate a token in a child namespace")

@@ -58,8 +58,8 @@ async def _create_token(
     support = engine.support
     parent = creation.require_parent(request.auth)
     token_request = creation.parse_token_request(request)
-    if home := engine.store.namespace.token_home:
-        parent = creation.restrict_to_namespace(token_request, parent, home, is_sudo=support.is_sudo(request))
+    if namespace_id := engine.store.namespace.token_namespace_id:
+        parent = creation.restrict_to_namespace(token_request, parent, namespace_id, is_sudo=support.is_sudo(request))
     alias = creation.validate_entity_alias(token_request, role)
     context = creation.CreationContext(
         path=request.path,
@@ -265,18 +265,18 @@ async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noq
     return Response(warnings=[TIDY_STARTED if has_started else TIDY_RUNNING], status=202)
 
 
-async def expire_vault_keys(engine: TokenEngine) -> float:
+async def delete_expired_vault_batch_keys(engine: TokenEngine) -> float:
     """Delete the old cluster's batch token keys after a takeover, once they have expired.
 
     No next run is requested: only the root namespace has these keys, and its periodic hooks always run.
     """
-    await engine.store.expire_vault_keys()
+    await engine.store.delete_expired_vault_batch_keys()
     return math.inf
 
 
 # --- declarations
 
-_CREATE: Final[dict[str, Field]] = {
+_CREATE_FIELDS: Final[dict[str, Field]] = {
     "id": Text("Custom token ID; requires root or sudo."),
     "policies": StringList(
         "Policies of the token; defaults to the caller's.", values_from="/sys/policies/acl", common=True
@@ -299,11 +299,11 @@ _ACCESSOR: Final[dict[str, Field]] = {"accessor": Text("The token's accessor.")}
 _INCREMENT: Final[dict[str, Field]] = {"increment": Duration("Requested TTL in seconds, counted from now.")}
 
 PATHS: Final = (
-    Path("create", fields=_CREATE, update=create_child, help="Create a token.", shown_once=True),
-    Path("create-orphan", fields=_CREATE, update=create_orphan, help="Create an orphan token.", shown_once=True),
+    Path("create", fields=_CREATE_FIELDS, update=create_child, help="Create a token.", shown_once=True),
+    Path("create-orphan", fields=_CREATE_FIELDS, update=create_orphan, help="Create an orphan token.", shown_once=True),
     Path(
         "create/{role_name}",
-        fields={"role_name": Text("Name of the role"), **_CREATE},
+        fields={"role_name": Text("Name of the role"), **_CREATE_FIELDS},
         update=create_by_role,
         help="Create a token against a role.",
     ),
@@ -416,8 +416,8 @@ ENGINE = EngineType(
     summary="Token-based credentials.",
     create=_reject_direct_creation,
     paths=PATHS,
-    periodic=expire_vault_keys,
-    periodic_on_hold=expire_vault_keys,
+    periodic=delete_expired_vault_batch_keys,
+    periodic_on_hold=delete_expired_vault_batch_keys,
     is_auth=True,
     built_in_mount_only=True,
     help="The token credential backend is always enabled and built in.",

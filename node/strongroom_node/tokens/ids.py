@@ -15,8 +15,8 @@ SALT_BYTES: Final = 32
 TOKEN_CHARACTERS_MAX: Final = 8192
 """Longer strings are rejected as tokens. A batch token with a lot of metadata stays well below this limit."""
 
-SHORT_CHARACTERS_MAX: Final = 48
-"""A length that separates generated service tokens, even with a suffix, from the longer batch and signed tokens."""
+SERVICE_TOKEN_CHARACTERS_MAX: Final = 48
+"""Upper bound for a generated service token with its namespace suffix. Batch tokens and signed tokens are longer."""
 
 _ACCESSOR_DOMAIN: Final = b"accessor\x00"
 
@@ -28,7 +28,7 @@ def generate_service_token() -> str:
 
 def generate_inline_token() -> str:
     """Generate the token of an inline login. It is looked up as a batch token, but carries no data."""
-    return f"{BATCH_PREFIX}inline{random_base62(SHORT_CHARACTERS_MAX)}"
+    return f"{BATCH_PREFIX}inline{random_base62(SERVICE_TOKEN_CHARACTERS_MAX)}"
 
 
 def generate_accessor() -> str:

@@ -51,6 +51,6 @@ def is_alive_or_in_last_use(entry: TokenEntry, now: float) -> bool:
     return not entry.revoked and (not entry.expire_time or now < entry.expire_time)
 
 
-def build_due_name(entry: TokenEntry) -> str:
+def build_expiration_index_name(entry: TokenEntry) -> str:
     """Return a token's name in the expiration index, whether or not the token has a lease."""
     return entry.lease_id or f"{entry.path}/{entry.key}"

@@ -4,8 +4,8 @@ A token with children is first marked as revoked, so that it is rejected and can
 deleted from the leaves up, the token itself last. The mark is also recorded in the expiration index, so that a new
 active node resumes the revocation after a failover.
 
-A child named `<key>.<namespace id>` is the token's shadow in a descendant namespace (`namespaces/tokens.py`). Its
-subtree is stored there, and is revoked in the same transactions.
+A child named `<key>.<namespace id>` is a *shadow*: a record that stands for the token in a descendant namespace
+(`namespaces/tokens.py`). Its subtree is stored there, and is revoked in the same transactions.
 """
 
 import asyncio
@@ -19,14 +19,14 @@ from strongroom_node.lease_index.index import DUE_IMMEDIATELY, LeaseIndex
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.tokens import ids
-from strongroom_node.tokens.record import build_due_name, decode_accessor, decode_entry, encode_entry
+from strongroom_node.tokens.record import build_expiration_index_name, decode_accessor, decode_entry, encode_entry
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
-STEPS_MAX: Final = 64
+TRANSACTION_COST_MAX: Final = 64
 """Approximate number of records that one transaction touches. It blocks other requests for about a millisecond.
 
-The *cost* that the methods below return is in the same unit.
+The *cost* that the methods below return, and the *budget* that they receive, are in the same unit.
 """
 
 
@@ -60,18 +60,19 @@ class TokenTree:
         while stack:
             await commits.wait_for_slot()
             with self._view.transaction() as tx:
-                steps = STEPS_MAX
-                while stack and steps > 0:
+                budget = TRANSACTION_COST_MAX
+                while stack and budget > 0:
                     tree = stack[-1].tree
-                    steps -= tree._revoke_next(tx if tree is self else tx.at(tree._view), stack, steps)  # noqa: SLF001
+                    tree_tx = tx if tree is self else tx.at(tree._view)  # noqa: SLF001
+                    budget -= tree._revoke_next(tree_tx, stack, budget)  # noqa: SLF001
             commits.add(tx)
         await commits.finish()
         self._index.notify_due()
 
-    def _revoke_next(self, tx: Transaction, stack: list[_Revocation], steps: int) -> int:
+    def _revoke_next(self, tx: Transaction, stack: list[_Revocation], budget: int) -> int:
         """Descend to the children of the top token on the stack, or delete it if it has none. Return the cost."""
         _, key, index_key, parent_tree = stack[-1]
-        children = tx.list_page(f"parent/{key}", limit=steps)
+        children = tx.list_page(f"parent/{key}", limit=budget)
         if children:
             cost = self._mark_revoked(tx, key, "tree", is_tree_root=parent_tree is None)
             for child in children:
@@ -83,7 +84,7 @@ class TokenTree:
                 else:
                     stack.append(_Revocation(tree, child_key, f"parent/{key}/{child}", self))
             return cost + 1
-        cost, is_deleted = self._delete_token(tx, key, steps)
+        cost, is_deleted = self._delete_token(tx, key, budget)
         if is_deleted:
             stack.pop()
             if parent_tree is not None:
@@ -95,15 +96,15 @@ class TokenTree:
         is_deleted = False
         while not is_deleted:
             with self._view.transaction() as tx:
-                children = tx.list_page(f"parent/{key}", limit=STEPS_MAX)
+                children = tx.list_page(f"parent/{key}", limit=TRANSACTION_COST_MAX)
                 shadows = [child for child in children if "." in child]
                 for child in children:
                     if child not in shadows:
                         self._orphan_child(tx, key, child)
-                if shadows or len(children) == STEPS_MAX:
+                if shadows or len(children) == TRANSACTION_COST_MAX:
                     self._mark_revoked(tx, key, "spare", is_tree_root=True)
                 else:
-                    _, is_deleted = self._delete_token(tx, key, STEPS_MAX)
+                    _, is_deleted = self._delete_token(tx, key, TRANSACTION_COST_MAX)
                     if not is_deleted:
                         self._mark_revoked(tx, key, "spare", is_tree_root=True)
             await tx.commit()
@@ -120,7 +121,7 @@ class TokenTree:
 
     def remove(self, tx: Transaction, key: str) -> None:
         """Delete a token that has no children and few leases, in a single transaction."""
-        self._delete_token(tx, key, STEPS_MAX)
+        self._delete_token(tx, key, TRANSACTION_COST_MAX)
 
     def _orphan_child(self, tx: Transaction, parent: str, child: str) -> None:
         tx.delete(f"parent/{parent}/{child}")
@@ -140,25 +141,25 @@ class TokenTree:
             return 1
         revoked_entry = replace(entry, revoked=mode)
         if is_tree_root:
-            self._index.set_due(tx, build_due_name(entry), entry.due, DUE_IMMEDIATELY, key)
+            self._index.set_due(tx, build_expiration_index_name(entry), entry.due, DUE_IMMEDIATELY, key)
             revoked_entry = replace(revoked_entry, due=DUE_IMMEDIATELY)
         tx.put("id/" + key, encode_entry(revoked_entry))
         return 3
 
-    def _delete_token(self, tx: Transaction, key: str, steps: int) -> tuple[int, bool]:
+    def _delete_token(self, tx: Transaction, key: str, budget: int) -> tuple[int, bool]:
         """Delete a childless token with its cubbyhole and lease, and expire the leases of its secrets immediately.
 
-        Returns the cost and whether the deletion is complete. Work that exceeds `steps` continues in the next
+        Returns the cost and whether the deletion is complete. Work that exceeds `budget` continues in the next
         transaction.
         """
-        cost = self._index.expire_token_leases(tx, key, self._now(), steps)
-        if cost >= steps:
+        cost = self._index.expire_token_leases(tx, key, self._now(), budget)
+        if cost >= budget:
             self._mark_revoked(tx, key, "tree", is_tree_root=True)
             return cost, False
-        remaining_steps = steps - cost
-        cubbyhole_key_count = tx.at(self._cubbyholes).delete_tree(key, remaining_steps)
+        remaining_budget = budget - cost
+        cubbyhole_key_count = tx.at(self._cubbyholes).delete_tree(key, remaining_budget)
         cost += cubbyhole_key_count + 1
-        if cubbyhole_key_count >= remaining_steps:
+        if cubbyhole_key_count >= remaining_budget:
             self._mark_revoked(tx, key, "tree", is_tree_root=True)
             return cost, False
         packed = tx.get("id/" + key)
@@ -171,9 +172,9 @@ class TokenTree:
             tx.delete("accessor/" + ids.hash_accessor(salt, entry.accessor))
         if entry.parent:
             tx.delete(f"parent/{entry.parent}/{key}")
-        self._index.set_due(tx, build_due_name(entry), entry.due, 0.0)
+        self._index.set_due(tx, build_expiration_index_name(entry), entry.due, 0.0)
         if entry.lease_id:
-            self._index.delete_token(tx, entry.lease_id)
+            self._index.delete_token_lease(tx, entry.lease_id)
         return cost + 5, True
 
     # --- tidying
@@ -183,7 +184,7 @@ class TokenTree:
         removed_count = await self._tidy_index("accessor", self._is_accessor_dangling)
         removed_count += await self._tidy_index("parent", self._is_parent_link_dangling)
         after = ""
-        while names := self._cubbyholes.list_page(after=after, limit=STEPS_MAX):
+        while names := self._cubbyholes.list_page(after=after, limit=TRANSACTION_COST_MAX):
             for name in names:
                 if self._view.index_of("id/" + name.rstrip("/")) == 0:
                     removed_count += await self._remove_cubbyhole(name.rstrip("/"))
@@ -193,7 +194,7 @@ class TokenTree:
 
     async def _tidy_index(self, prefix: str, is_dangling: Callable[[Transaction, str], bool]) -> int:
         removed_count, after = 0, ""
-        while keys := self._view.walk(prefix, after=after, limit=STEPS_MAX):
+        while keys := self._view.walk(prefix, after=after, limit=TRANSACTION_COST_MAX):
             with self._view.transaction() as tx:
                 for key in keys:
                     with suppress(*DECODE_ERRORS):  # an unreadable token still exists
@@ -217,7 +218,11 @@ class TokenTree:
         removed_count, is_deleted = 0, False
         while not is_deleted:
             with self._view.transaction() as tx:
-                count = 0 if tx.get("id/" + key) is not None else tx.at(self._cubbyholes).delete_tree(key, STEPS_MAX)
+                count = (
+                    0
+                    if tx.get("id/" + key) is not None
+                    else tx.at(self._cubbyholes).delete_tree(key, TRANSACTION_COST_MAX)
+                )
             await tx.commit()
-            removed_count, is_deleted = removed_count + count, count < STEPS_MAX
+            removed_count, is_deleted = removed_count + count, count < TRANSACTION_COST_MAX
         return removed_count

@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.tokens.policies import deduplicate_names, sanitize_policies
 
 _PATH_SUFFIX_PATTERN: Final = re.compile(r"\w[\w.-]+\w")
-_SUFFIX_PATTERN_TEXT: Final = r"\w[\w-.]+\w"
+_PATTERN_IN_ERROR_MESSAGE: Final = r"\w[\w-.]+\w"
 _TOKEN_TYPES: Final = ("service", "batch", "default-service", "default-batch")
 
 
@@ -183,7 +183,7 @@ def _parse_field_value(name: str, value: Any) -> Any:
 
 def _validate_path_suffix(suffix: str) -> str:
     if suffix and not _PATH_SUFFIX_PATTERN.fullmatch(suffix):
-        raise BadRequest(f"given role path suffix contains invalid characters; must match {_SUFFIX_PATTERN_TEXT}")
+        raise BadRequest(f"given role path suffix contains invalid characters; must match {_PATTERN_IN_ERROR_MESSAGE}")
     return suffix
 
 

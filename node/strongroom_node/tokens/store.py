@@ -20,7 +20,7 @@ from strongroom_node.tokens import batch, ids, vault_tokens
 from strongroom_node.tokens.record import (
     LAST_USE,
     AccessorEntry,
-    build_due_name,
+    build_expiration_index_name,
     decode_accessor,
     decode_entry,
     encode_accessor,
@@ -44,7 +44,7 @@ OMITTED_EXPIRED_TOKENS_MAX: Final = 256
 class TokenStore:
     """All tokens of a namespace. Reads are synchronous; `now` returns Unix seconds.
 
-    Only the salt is cached outside the store's validated cache. It changes only when a snapshot is restored.
+    The salt is the only value cached without validation by `get_checked`. It changes only on a snapshot restore.
     """
 
     def __init__(
@@ -57,7 +57,9 @@ class TokenStore:
     ) -> None:
         self.now = now
         self.namespace = namespace
-        self._suffix, self._home = namespace.suffix, namespace.token_home
+        self._suffix = namespace.suffix
+        self._home = namespace.token_namespace_id
+        """The `namespace` field of the tokens issued here: the namespace's ID, or "" for root."""
         self._inline_entries: dict[str, TokenEntry] = {}
         self._index = index
         self._view = scope.view("token/")
@@ -95,7 +97,7 @@ class TokenStore:
         """Return a new batch key, to be written together with a new root key. It invalidates all batch tokens."""
         return {self._view.prefix + "batch-key": batch.generate_key(), self._view.prefix + vault_tokens.KEYS_PATH: None}
 
-    async def expire_vault_keys(self) -> None:
+    async def delete_expired_vault_batch_keys(self) -> None:
         """Delete the keys of the cluster that was taken over, if all of its batch tokens have expired."""
         keys = self._view.get_checked(vault_tokens.KEYS_PATH, vault_tokens.decode_keys)
         if keys is not None and keys.expire_time <= self.now():
@@ -107,7 +109,7 @@ class TokenStore:
 
     def lookup(self, token: str) -> TokenEntry | None:
         """Return a usable token's entry, or None if the token is unknown, expired, revoked, forged or used up."""
-        if len(token) > ids.SHORT_CHARACTERS_MAX:
+        if len(token) > ids.SERVICE_TOKEN_CHARACTERS_MAX:
             if len(token) > ids.TOKEN_CHARACTERS_MAX:
                 return None
             if token.startswith(vault_tokens.BATCH_PREFIXES):
@@ -204,7 +206,7 @@ class TokenStore:
         entry = replace(claims.entry, key=self.compute_key(token))
         if not claims.parent_token:
             return entry
-        for view in self._lineage:  # the parent's home may be an ancestor, which has its own salt
+        for view in self._lineage:  # the parent may be from an ancestor namespace, which has its own salt
             parent = ids.hash_token(view.get_checked("salt", bytes) or b"", claims.parent_token)
             if self._lookup_parent(parent) is not None:
                 return replace(entry, parent=parent)
@@ -307,8 +309,8 @@ class TokenStore:
         tx.put("id/" + key, encode_entry(entry))
         tx.put("accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
         if entry.lease_id:
-            self._index.put_token(tx, entry)
-        self._index.set_due(tx, build_due_name(entry), 0.0, entry.due, key)
+            self._index.put_token_lease(tx, entry)
+        self._index.set_due(tx, build_expiration_index_name(entry), 0.0, entry.due, key)
 
     async def create_root(
         self, *, token_id: str = "", path: str = "auth/token/root", display_name: str = "root", has_lease: bool = False
@@ -330,7 +332,7 @@ class TokenStore:
 
     @contextmanager
     def accept_inline(self, token: str, entry: TokenEntry) -> Iterator[None]:
-        """Accept an inline token in this process until the block ends, so that a response may safely reveal it."""
+        """Accept an inline token only in this process and until the block ends, so a response may safely reveal it."""
         self._inline_entries[token] = entry
         try:
             yield
@@ -380,7 +382,7 @@ class TokenStore:
         due = self.now() + LAST_USE_SECONDS_MAX
         if entry.due and entry.due < due:
             return entry
-        self._index.set_due(tx, build_due_name(entry), entry.due, due, entry.key)
+        self._index.set_due(tx, build_expiration_index_name(entry), entry.due, due, entry.key)
         return replace(entry, due=due)
 
     async def revoke_after_last_use(self, entry: TokenEntry) -> None:
@@ -424,7 +426,7 @@ class TokenStore:
             renewed_entry = replace(
                 stored_entry, ttl=granted_ttl.ttl, expire_time=granted_ttl.expire_time, last_renewal=self.now(), due=due
             )
-            self._index.set_due(tx, build_due_name(stored_entry), stored_entry.due, due, stored_entry.key)
+            self._index.set_due(tx, build_expiration_index_name(stored_entry), stored_entry.due, due, stored_entry.key)
             tx.put("id/" + stored_entry.key, encode_entry(renewed_entry))
         await tx.commit()
         return renewed_entry, granted_ttl

@@ -1,4 +1,4 @@
-"""The forms of the tokens that clients still hold after a takeover of Vault or OpenBao. No I/O.
+"""Parse the Vault and OpenBao tokens that clients still hold after a takeover (an offline migration). No I/O.
 
 A service token in its signed form is `hvs.` and the base64url of a protobuf message, in which field 1 of field 3 is the
 stored token. A batch token is `hvb.` or `b.`, the base64url of a frame of the old barrier, and its namespace's suffix.
@@ -88,7 +88,7 @@ class VaultBatchToken:
 
     @property
     def is_acceptable(self) -> bool:
-        """Return whether a `TokenEntry` holds all of the token's restrictions, and its policies can be assigned.
+        """Return whether `entry` can express all of the token's restrictions, and its policies are assignable.
 
         Vault issues no batch token with the root policy, so such a token was forged with the keys in an old backup.
         """
@@ -114,7 +114,7 @@ def extract_stored_token(token: str) -> str:
         return token
     try:
         signed_message = decode_message(decode_base64url(token[len(SERVICE_PREFIX) :]))
-        return _get_text(decode_message(_list_bytes(signed_message, 3)[-1]), 1) or token
+        return _get_string(decode_message(_list_bytes(signed_message, 3)[-1]), 1) or token
     except (Base64Invalid, ProtobufInvalid, UnicodeDecodeError, IndexError):
         return token
 
@@ -131,7 +131,7 @@ def decrypt_batch_token(keys_by_term: Mapping[int, bytes], token: str) -> VaultB
     try:
         frame = decode_canonical_base64url(token.split(".", 2)[1])
         key = keys_by_term.get(int.from_bytes(frame[:_VERSION_OFFSET]))
-        # Version 1 is the frame of stored records without associated data, which must not pass as tokens.
+        # Version 1 frames are stored records, encrypted without associated data. They must not be accepted as tokens.
         if key is None or frame[_VERSION_OFFSET:_NONCE_OFFSET] != b"\x02":
             return None
         claims = AESGCM(key).decrypt(frame[_NONCE_OFFSET:_CIPHERTEXT_OFFSET], frame[_CIPHERTEXT_OFFSET:], None)
@@ -142,59 +142,61 @@ def decrypt_batch_token(keys_by_term: Mapping[int, bytes], token: str) -> VaultB
 
 def _parse_claims(claims: _Message) -> VaultBatchToken | None:
     # An unknown field could be a restriction, which must not be ignored.
-    if _get_number(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:
+    if _get_integer(claims, 18) != _BATCH_TYPE or not claims.keys() <= _KNOWN_FIELDS:
         return None
-    namespace_id = _get_text(claims, 16) or ROOT_ID
-    creation_time = _get_number(claims, 9)
-    ttl = _get_number(claims, 10) / _NANOSECONDS_PER_SECOND
+    namespace_id = _get_string(claims, 16) or ROOT_ID
+    creation_time = _get_integer(claims, 9)
+    ttl = _get_integer(claims, 10) / _NANOSECONDS_PER_SECOND
     if not creation_time:  # an entry without an expiry would never expire
         return None
     entry = TokenEntry(
         key="",
-        policies=deduplicate_names(_list_texts(claims, 4)),
-        path=_get_text(claims, 5),
+        policies=deduplicate_names(_list_strings(claims, 4)),
+        path=_get_string(claims, 5),
         meta=_get_map(claims, 6),
-        display_name=_get_text(claims, 7),
+        display_name=_get_string(claims, 7),
         creation_time=creation_time,
         creation_ttl=ttl,
         expire_time=creation_time + ttl,
         type="batch",
-        entity_id=_get_text(claims, 14),
-        role=_get_text(claims, 12),
-        bound_cidrs=parse_cidrs(_list_texts(claims, 15)),
+        entity_id=_get_string(claims, 14),
+        role=_get_string(claims, 12),
+        bound_cidrs=parse_cidrs(_list_strings(claims, 15)),
         ttl=ttl,
         namespace="" if namespace_id == ROOT_ID else namespace_id,
     )
     return VaultBatchToken(
         entry=entry,
-        parent_token=extract_stored_token(_get_text(claims, 3)),
-        inline_policy=_get_text(claims, 20),
+        parent_token=extract_stored_token(_get_string(claims, 3)),
+        inline_policy=_get_string(claims, 20),
         internal_meta=_get_map(claims, 19),
-        has_identity_policies=not _get_number(claims, 21),
+        has_identity_policies=not _get_integer(claims, 21),
     )
 
 
-def _list_bytes(message: _Message, number: int) -> list[bytes]:
-    values = [value for value in message.get(number, ()) if isinstance(value, bytes)]
-    if len(values) != len(message.get(number, ())):
+def _list_bytes(message: _Message, field_number: int) -> list[bytes]:
+    values = [value for value in message.get(field_number, ()) if isinstance(value, bytes)]
+    if len(values) != len(message.get(field_number, ())):
         raise ProtobufInvalid
     return values
 
 
-def _list_texts(message: _Message, number: int) -> list[str]:
-    return [value.decode() for value in _list_bytes(message, number)]
+def _list_strings(message: _Message, field_number: int) -> list[str]:
+    return [value.decode() for value in _list_bytes(message, field_number)]
 
 
-def _get_text(message: _Message, number: int) -> str:
-    return _list_texts(message, number)[-1] if number in message else ""
+def _get_string(message: _Message, field_number: int) -> str:
+    return _list_strings(message, field_number)[-1] if field_number in message else ""
 
 
-def _get_map(message: _Message, number: int) -> dict[str, str]:
-    return {_get_text(pair, 1): _get_text(pair, 2) for pair in map(decode_message, _list_bytes(message, number))}
+def _get_map(message: _Message, field_number: int) -> dict[str, str]:
+    return {
+        _get_string(pair, 1): _get_string(pair, 2) for pair in map(decode_message, _list_bytes(message, field_number))
+    }
 
 
-def _get_number(message: _Message, number: int) -> int:
-    value = message.get(number, (0,))[-1]
+def _get_integer(message: _Message, field_number: int) -> int:
+    value = message.get(field_number, (0,))[-1]
     if not isinstance(value, int) or value >> 63:  # negative
         raise ProtobufInvalid
     return value

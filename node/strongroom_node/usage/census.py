@@ -1,4 +1,4 @@
-"""Periodic counts of what a namespace holds, from which `usage growth` computes changes."""
+"""Censuses: periodic counts of a namespace's tokens, leases, secrets and entities, which `usage growth` compares."""
 
 from collections import Counter
 from typing import Final, NamedTuple

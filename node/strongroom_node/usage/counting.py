@@ -50,7 +50,7 @@ _Counts = dict[tuple[str, str, bool | None, PathKind], list[int]]
 _EXACT: Final = PathKind.EXACT
 
 
-class Coverage(NamedTuple):
+class CountingCoverage(NamedTuple):
     """When all nodes started counting (Unix seconds; 0 if not yet), and how many nodes missed the latest flush."""
 
     started_at: int
@@ -61,7 +61,11 @@ class ProcessCounters:
     """The counts of all namespaces since the last flush."""
 
     def __init__(
-        self, now: Callable[[], float], flush_cluster: Callable[[], Awaitable[Coverage]] | None, *, is_enabled: bool
+        self,
+        now: Callable[[], float],
+        flush_cluster: Callable[[], Awaitable[CountingCoverage]] | None,
+        *,
+        is_enabled: bool,
     ) -> None:
         """Create empty counters."""
         self.is_enabled = is_enabled
@@ -80,7 +84,7 @@ class ProcessCounters:
         self._half_full_listeners.append(listener)
 
     def get_counts(self, namespace_id: str, caller: Caller) -> _Counts:
-        """Return a caller's counts. In a full table, new callers share those of the anonymous caller."""
+        """Return a caller's counts. In a full table, new callers are counted as the anonymous caller."""
         if self._size >= COUNTERS_MAX and (namespace_id, caller) not in self._by_caller:
             caller = ANONYMOUS
         return self._by_caller.setdefault((namespace_id, caller), {})
@@ -186,14 +190,15 @@ class RequestCounter:
         self._process.increment(counts, (path, request.operation, request.is_allowed, kind))
 
     def _select_counts(self, entry: TokenEntry, operation: str, *, is_allowed: bool | None) -> _Counts:
-        """Return the counts for a token's request. A guest's request is also counted in its home, without the path.
+        """Return the counts for a token's request. A guest is a caller whose token belongs to an ancestor namespace.
 
-        The home needs the count to assess its own policies, but must not retain a deleted tenant's path names.
+        A guest's request is also counted, without its path, in the token's own (home) namespace. That namespace needs
+        the count to assess its own policies, but must not retain a deleted tenant's path names.
         """
         home_id, process = entry.namespace or ROOT_ID, self._process
         if home_id == self._namespace_id:
             return self._get_token_counts(entry)
-        cached = self._by_token.get(-id(entry))  # negated, because `id(entry)` keys the requests in its home
+        cached = self._by_token.get(-id(entry))  # negated: `id(entry)` is the key for its home namespace
         if cached is None:
             if len(self._by_token) >= CACHED_TOKENS_MAX:
                 self._by_token.clear()

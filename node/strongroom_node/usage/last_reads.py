@@ -28,7 +28,7 @@ class SecretID(NamedTuple):
 class SecretLookup(Protocol):
     """The KV secrets of a namespace."""
 
-    def identify(self, path: str) -> SecretID | None:
+    def resolve_secret(self, path: str) -> SecretID | None:
         """Return the secret whose value an API path serves, whether or not it exists."""
         ...
 
@@ -68,7 +68,7 @@ class LastReads:
             if key.is_allowed and key.operation in _READ_OPERATIONS:
                 if key.kind is PathKind.OVERFLOW:
                     yield OVERFLOW, total.last_time
-                elif key.kind is PathKind.EXACT and (secret := self._secrets.identify(key.path)) is not None:
+                elif key.kind is PathKind.EXACT and (secret := self._secrets.resolve_secret(key.path)) is not None:
                     yield secret, total.last_time
 
     async def record(self, counters: list[Counter]) -> None:

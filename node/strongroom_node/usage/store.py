@@ -73,10 +73,11 @@ class CounterStore:
             since, lambda: CounterTable(PERIOD_COUNTERS_MAX), lambda table, chunk: table.add(select(chunk))
         )
 
-    async def compact(self, on_hour: Callable[[list[Counter]], Awaitable[None]]) -> None:
+    async def compact(self, on_hourly_chunk: Callable[[list[Counter]], Awaitable[None]]) -> None:
         """Merge minutes into hours and hours into days, and delete the expired days.
 
-        `on_hour` gets each chunk of an hour before its minutes are deleted, and again if the merge is interrupted.
+        `on_hourly_chunk` gets each chunk of an hour before its minute records are deleted, and again if the merge is
+        interrupted.
         """
         while merges := plan_merges(await self._list_names(), self._now()):
             (resolution, start), sources = min(merges.items())
@@ -87,7 +88,7 @@ class CounterStore:
                 await asyncio.sleep(0)
             if resolution == HOUR:
                 for chunk in table.iter_chunks():
-                    await on_hour(chunk)
+                    await on_hourly_chunk(chunk)
                     await asyncio.sleep(0)
             records = [record async for record in _encode_period(table)]
             await self._replace(sources, {_create_name(resolution, start): record for record in records})

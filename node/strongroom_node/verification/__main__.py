@@ -1,4 +1,4 @@
-"""`python -m strongroom_node.verification SCRATCH SPARE_BYTES`: the process in which a node verifies a snapshot.
+"""`python -m strongroom_node.verification SCRATCH FREE_BYTES_MIN`: the process in which a node verifies a snapshot.
 
 Standard input is the archive, and standard output is a socket to the node. `ha/snapshots/verifier.py` defines the
 messages.
@@ -46,7 +46,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: S
     return response.root_key
 
 
-def main(scratch: Path, spare_bytes: int) -> None:
+def main(scratch: Path, free_bytes_min: int) -> None:
     """Verify the archive on standard input or export from it, and send the verdict to the node."""
     process_memory.disable_core_dumps()
     hardening.exit_with_parent()
@@ -54,7 +54,7 @@ def main(scratch: Path, spare_bytes: int) -> None:
     with socket.socket(fileno=os.dup(sys.stdout.fileno())) as node, node.makefile("rwb") as channel:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # a log line must not end up among the messages
         unwrap = partial(_request_root_key, channel, scratch)
-        options = VerificationOptions(scratch=scratch, spare_bytes=spare_bytes, unwrap=unwrap)
+        options = VerificationOptions(scratch=scratch, free_bytes_min=free_bytes_min, unwrap=unwrap)
         query = msgspec.json.decode(channel.readline(), type=VerifierTask).export
         if query is None:
             verdict = verify_snapshot(sys.stdin.buffer, options)

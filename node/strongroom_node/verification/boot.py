@@ -64,7 +64,7 @@ async def _boot(
 
 
 async def _boot_namespace(components: Components, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
-    step = "a policy"
+    subject = "a policy"
     try:
         for name in components.policies.list_names():
             for policy in components.policies.load_policies((name,)):
@@ -73,11 +73,13 @@ async def _boot_namespace(components: Components, verdict: Verdict, on_progress:
             mount for mount in components.mounts.all().values() if not mount.tainted and mount.type != "system"
         ]:
             on_progress("Starting mounts", verdict.booted_mounts / verdict.mounts)
-            step = f'a mount of type "{mount.type}"'
+            subject = f'a mount of type "{mount.type}"'
             verdict.boot_reads += await _sample_mount(components, mount)
             verdict.booted_mounts += 1
     except Exception as error:  # engines may raise anything, and their messages may hold names
-        raise VerificationFailed(FailureReason.BOOT_FAILED, f"{step} cannot be read: {type(error).__name__}") from error
+        raise VerificationFailed(
+            FailureReason.BOOT_FAILED, f"{subject} cannot be read: {type(error).__name__}"
+        ) from error
 
 
 async def _sample_mount(components: Components, mount: Mount) -> int:

@@ -44,12 +44,12 @@ class StoredRootKey:
 class VerificationOptions:
     """Where and how to verify a snapshot.
 
-    `scratch` is a directory that does not exist yet, on a disk where `spare_bytes` must stay free. `unwrap` returns the
-    root key or raises VerificationFailed. `on_progress` receives a phase and its completed fraction.
+    `scratch` is a directory that does not exist yet, on a disk where `free_bytes_min` must stay free. `unwrap` returns
+    the root key or raises VerificationFailed. `on_progress` receives a phase and its completed fraction.
     """
 
     scratch: Path
-    spare_bytes: int
+    free_bytes_min: int
     unwrap: Callable[[StoredRootKey], bytes]
     boot: bool = False
     archive_bytes: int = 0
@@ -61,7 +61,7 @@ def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
     verdict = Verdict()
     size = max(options.archive_bytes, 1)
     try:
-        with open_scratch_store(options.scratch, options.spare_bytes) as store:
+        with open_scratch_store(options.scratch, options.free_bytes_min) as store:
             contents = store.load(archive, lambda read_bytes: options.on_progress("Reading", read_bytes / size))
             verdict.index = contents.index
             unseal_snapshot(store.barrier, contents, options.unwrap)

@@ -23,7 +23,7 @@ def export_secrets(
 ) -> Verdict:
     """Authenticate an archive, and send the records that the query selects. No other record is verified."""
     try:
-        with open_scratch_store(options.scratch, options.spare_bytes) as store:
+        with open_scratch_store(options.scratch, options.free_bytes_min) as store:
             contents = store.load(archive, lambda _read_bytes: None)
             unseal_snapshot(store.barrier, contents, options.unwrap)
             namespace_id = _find_namespace_id(store, query.namespace_path)

@@ -26,7 +26,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, ShareInvalid
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import KEY_BYTES, SHARE_BYTES_MAX, combine_shares, decode_share
 
-SPARE_BYTES: Final = 64 << 20
+FREE_BYTES_MIN: Final = 64 << 20
 """Space that stays free for other users of the temporary directory."""
 
 ShareReader = Callable[[int, int], str]
@@ -54,7 +54,7 @@ def verify_file(
         with directory:
             options = VerificationOptions(
                 scratch=Path(directory.name) / "store",
-                spare_bytes=SPARE_BYTES,
+                free_bytes_min=FREE_BYTES_MIN,
                 unwrap=partial(_unwrap_root_key, seals, read_share),
                 boot=boot,
                 archive_bytes=os.fstat(archive.fileno()).st_size,

@@ -21,7 +21,7 @@ from strongroom_storage.log import Operation
 _BATCH_RECORDS: Final = 64
 _BATCH_BYTES: Final = 2 << 20
 _BYTES_PER_TRIM: Final = 256 << 10
-"""Bytes scanned per call of `trim`. A call releases a 64th of the map, so all of it is released every 16 MiB."""
+"""Bytes scanned per call of `trim`. A call releases 1/64 of the memory map, so 16 MiB of scanning release all."""
 
 
 class _ReadOnlyLog:
@@ -37,11 +37,11 @@ class _ReadOnlyLog:
 
 
 class ScratchStore:
-    """A snapshot's records, behind a barrier that starts sealed. `spare_bytes` must stay free in `directory`."""
+    """A snapshot's records, behind a barrier that starts sealed. `free_bytes_min` must stay free in `directory`."""
 
-    def __init__(self, directory: Path, spare_bytes: int) -> None:
+    def __init__(self, directory: Path, free_bytes_min: int) -> None:
         self._directory = directory
-        self._spare_bytes = spare_bytes
+        self._spare_bytes = free_bytes_min
         self._require_space()
         self.backend = LMDBBackend(directory)
         self.barrier = Barrier(self.backend, _ReadOnlyLog())
@@ -84,7 +84,7 @@ class ScratchStore:
 
 
 @contextmanager
-def open_scratch_store(directory: Path, spare_bytes: int) -> Iterator[ScratchStore]:
+def open_scratch_store(directory: Path, free_bytes_min: int) -> Iterator[ScratchStore]:
     """Create a scratch store in a new directory, and delete it afterwards.
 
     Raises VerificationFailed if the disk is full or fails, which says nothing about the snapshot.
@@ -92,7 +92,7 @@ def open_scratch_store(directory: Path, spare_bytes: int) -> Iterator[ScratchSto
     try:
         directory.mkdir(mode=0o700)
         try:
-            store = ScratchStore(directory, spare_bytes)
+            store = ScratchStore(directory, free_bytes_min)
             try:
                 yield store
             finally:
@@ -102,7 +102,7 @@ def open_scratch_store(directory: Path, spare_bytes: int) -> Iterator[ScratchSto
     except (OSError, StoreFull, StoreCorrupt) as error:
         if isinstance(error, StoreFull) or getattr(error, "errno", 0) in {errno.ENOSPC, errno.EDQUOT}:
             message = (
-                f"not enough disk space for a temporary copy of the snapshot; {spare_bytes >> 20} MiB must stay free"
+                f"not enough disk space for a temporary copy of the snapshot; {free_bytes_min >> 20} MiB must stay free"
             )
             raise VerificationFailed(FailureReason.DISK_FULL, message) from error
         raise VerificationFailed(FailureReason.IO_ERROR, f"cannot copy the snapshot: {error}") from error

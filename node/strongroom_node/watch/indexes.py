@@ -1,4 +1,4 @@
-"""The index of a watched path: that of its records, or a fingerprint of its listing."""
+"""Compute the index of a watched path: the log index of its records' last change, or a fingerprint of its listing."""
 
 import hashlib
 import zlib

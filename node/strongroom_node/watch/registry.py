@@ -70,7 +70,7 @@ class Watch:
     ) -> None:
         """Create the watch. It is registered only when the first chunk is requested.
 
-        `token` is the caller's salted ID, which is the same for each form of a token. `size` is the total length of the
+        `token` is the caller's salted ID, which is the same for all token encodings. `size` is the total length of the
         watched paths. `tenant` is the top-level namespace's name, or "" for root.
         """
         self.token = token
@@ -88,12 +88,12 @@ class Watch:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield keep-alive spaces, then the result. Raises TooManyRequests or Unavailable before the first chunk."""
-        written_index = self._registry.written_index
+        last_write_index = self._registry.last_write_index
         result = await self.check(Pacer())
         if result is None:
             self._registry.add(self)
-            if self._registry.written_index != written_index:  # the check may have missed a write between its slices
-                self._registry.notify_write(self._registry.written_index)
+            if self._registry.last_write_index != last_write_index:  # the check yields, so it may miss a write
+                self._registry.notify_write(self._registry.last_write_index)
             deadline = time.monotonic() + self._timeout_seconds
             while not self.result.done() and (remaining := deadline - time.monotonic()) > 0:
                 yield b" "
@@ -127,7 +127,7 @@ class WatchRegistry:
         self.indexes = IndexCache()
         self.site_offset = 0
         """Added to the record indexes that clients see; 0 without replication."""
-        self.written_index = 0
+        self.last_write_index = 0
         """The index of the latest write."""
         self._has_new_writes = asyncio.Event()
         self._get_node_state: Callable[[], NodeState] | None = None
@@ -157,7 +157,7 @@ class WatchRegistry:
         self._watches[watch.task] = watch
         self._count_by_token[watch.token] += 1
         self._path_characters += watch.size
-        self._count_for_tenant(watch.tenant, watch.size, 1)
+        self._update_tenant_usage(watch.tenant, watch.size, 1)
 
     @contextmanager
     def reserve_subscription(self, token: str, tenant: str) -> Iterator[None]:
@@ -171,15 +171,15 @@ class WatchRegistry:
                 f"this token has reached its limit of {SUBSCRIPTIONS_PER_TOKEN_MAX} subscriptions on this node"
             )
         self._require_tenant_capacity(tenant, 0)
-        self._count_subscription(token, tenant, 1)
+        self._update_subscription_counts(token, tenant, 1)
         try:
             yield
         finally:
-            self._count_subscription(token, tenant, -1)
+            self._update_subscription_counts(token, tenant, -1)
 
-    def _count_subscription(self, token: str, tenant: str, change: int) -> None:
+    def _update_subscription_counts(self, token: str, tenant: str, change: int) -> None:
         self._subscription_count += change
-        self._count_for_tenant(tenant, 0, change)
+        self._update_tenant_usage(tenant, 0, change)
         self._subscriptions_by_token[token] += change
         if not self._subscriptions_by_token[token]:
             del self._subscriptions_by_token[token]
@@ -194,8 +194,8 @@ class WatchRegistry:
         if not has_slot or self._path_characters_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
             raise TooManyRequests(f"{subject} have reached their watch quota on this node; poll the paths instead")
 
-    def _count_for_tenant(self, own_tenant: str, size: int, change: int) -> None:
-        for tenant in (own_tenant, _ALL_TENANTS) if own_tenant else ():
+    def _update_tenant_usage(self, top_level_namespace: str, size: int, change: int) -> None:
+        for tenant in (top_level_namespace, _ALL_TENANTS) if top_level_namespace else ():
             self._count_by_tenant[tenant] += change
             self._path_characters_by_tenant[tenant] += change * size
             if not self._count_by_tenant[tenant]:
@@ -208,14 +208,14 @@ class WatchRegistry:
             return
         watch.complete(build_empty_result())
         self._path_characters -= watch.size
-        self._count_for_tenant(watch.tenant, watch.size, -1)
+        self._update_tenant_usage(watch.tenant, watch.size, -1)
         self._count_by_token[watch.token] -= 1
         if not self._count_by_token[watch.token]:
             del self._count_by_token[watch.token]
 
     def notify_write(self, index: int) -> None:
         """Wake the loop after a write. Called after every batch, so it must be very cheap."""
-        self.written_index = index
+        self.last_write_index = index
         if self._watches:
             self._has_new_writes.set()
 
@@ -255,7 +255,7 @@ class WatchRegistry:
                 watch.complete(build_empty_result(reason))
 
     async def _check_all_watches(self) -> float:
-        """Check every watch, yielding to other requests between slices. Return the seconds spent checking."""
+        """Check every watch, periodically yielding to other requests. Return the seconds spent checking."""
         pacer = Pacer()
         for watch in list(self._watches.values()):
             if not watch.result.done():

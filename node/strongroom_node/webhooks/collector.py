@@ -24,7 +24,7 @@ POSITION_STORE_DELAY_SECONDS: Final = 10.0
 _log = structlog.get_logger("webhooks")
 
 
-class Collector:
+class EventCollector:
     """Follows the event log for one webhook.
 
     The position and the queue change in one transaction, so a failover neither skips nor repeats an event.

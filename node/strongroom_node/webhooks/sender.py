@@ -17,6 +17,7 @@ from strongroom_node.webhooks.store import STATES, LoadedWebhook, WebhookStore, 
 BACKOFF: Final = Backoff(1.0, 300.0)
 """The retry backoff. It needs no jitter, because only one node sends, with one request at a time for each webhook."""
 HOLD_POLL_SECONDS: Final = 1.0
+"""Poll interval while the cluster is on hold: after a takeover, nothing is sent until an operator activates it."""
 
 REJECTIONS_MAX: Final = 3
 """A message whose content the receiver has rejected this often is dropped, so that it does not block the later ones."""
@@ -25,7 +26,7 @@ _CONTENT_REJECTED_STATUSES: Final = frozenset({400, 413, 422})
 _log = structlog.get_logger("webhooks")
 
 
-class Attempt(NamedTuple):
+class DeliveryAttempt(NamedTuple):
     """The result of one request. `error` is empty after a success, and `status` is 0 without a response."""
 
     status: int
@@ -33,7 +34,9 @@ class Attempt(NamedTuple):
     retry_after_seconds: float = 0.0
 
 
-async def post_event(node: NodeServices, client: WebClient, webhook: LoadedWebhook, logged: LoggedEvent) -> Attempt:
+async def post_event(
+    node: NodeServices, client: WebClient, webhook: LoadedWebhook, logged: LoggedEvent
+) -> DeliveryAttempt:
     """Send one event. Raises like `require_primary`. The result omits the response, which may echo the URL."""
     await node.require_primary()
     settings, now = webhook.settings, node.now()
@@ -43,16 +46,18 @@ async def post_event(node: NodeServices, client: WebClient, webhook: LoadedWebho
     try:
         response = await client.send_request("POST", settings.url, headers=headers, body=body, tls=webhook.tls)
     except WebRequestFailed as error:
-        return Attempt(0, str(error))
+        return DeliveryAttempt(0, str(error))
     if 200 <= response.status < 300:
-        return Attempt(response.status)
+        return DeliveryAttempt(response.status)
     retry_after = response.headers.get("retry-after", "")
     retry_after_seconds = min(float(retry_after), BACKOFF.max_seconds) if retry_after.isdecimal() else 0.0
-    return Attempt(response.status, f"the receiver responded with status {response.status}", retry_after_seconds)
+    return DeliveryAttempt(
+        response.status, f"the receiver responded with status {response.status}", retry_after_seconds
+    )
 
 
-class Sender:
-    """Empties the queue of one webhook. Set `wake` when the queue has grown or the settings have changed."""
+class WebhookSender:
+    """Delivers the queued events of one webhook. Set `wake` when the queue has grown or the settings have changed."""
 
     def __init__(self, node: NodeServices, store: WebhookStore, name: str, webhook_id: str) -> None:
         self.wake = asyncio.Event()
@@ -63,7 +68,7 @@ class Sender:
 
     async def run(self) -> None:
         """Send events until the webhook is deleted."""
-        while self._node.hold.is_held():  # noqa: ASYNC110 -- reads the store
+        while self._node.hold.is_on_hold():  # noqa: ASYNC110 -- reads the store
             await asyncio.sleep(HOLD_POLL_SECONDS)
         client = WebClient()
         try:
@@ -98,7 +103,7 @@ class Sender:
                     self.wake.clear()
                     await self.wake.wait()
 
-    async def _store_attempt(self, queue_number: int, logged: LoggedEvent, attempt: Attempt) -> int:
+    async def _store_attempt(self, queue_number: int, logged: LoggedEvent, attempt: DeliveryAttempt) -> int:
         """Store the result. Return the consecutive failures of the message, or 0 if it has left the queue."""
         now = self._node.now()
         with self._store.view.transaction() as tx:

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.services import NodeServices
 from strongroom_node.telemetry.metrics import MetricReading
-from strongroom_node.webhooks.collector import Collector
-from strongroom_node.webhooks.sender import Sender
+from strongroom_node.webhooks.collector import EventCollector
+from strongroom_node.webhooks.sender import WebhookSender
 from strongroom_node.webhooks.store import STATES, WebhookStore
 
 RECONCILE_INTERVAL_SECONDS: Final = 30.0
@@ -18,7 +18,7 @@ RECONCILE_INTERVAL_SECONDS: Final = 30.0
 
 class _RunningWebhook(NamedTuple):
     name: str
-    sender: Sender
+    sender: WebhookSender
     tasks: LoopSupervisor
 
 
@@ -60,8 +60,8 @@ class WebhookService:
             self._running[webhook_id].sender.wake.set()
 
     def _start_webhook(self, name: str, webhook_id: str) -> _RunningWebhook:
-        sender = Sender(self._node, self.store, name, webhook_id)
-        collector = Collector(self._node, self.store, name, webhook_id, sender.wake.set)
+        sender = WebhookSender(self._node, self.store, name, webhook_id)
+        collector = EventCollector(self._node, self.store, name, webhook_id, sender.wake.set)
         tasks = LoopSupervisor()
         tasks.start(f"webhook {name} collector", collector.run)
         tasks.start(f"webhook {name} sender", sender.run)

@@ -24,11 +24,11 @@ from strongroom_storage.transaction import Transaction
 QUEUE_EVENTS_MAX: Final = 5000
 """Maximum events in a queue: 20 MB of the largest events, and few enough keys to delete in one transaction."""
 QUEUE_RESUME_FRACTION: Final = 0.9
-"""A full queue accepts events again at this level. Otherwise every other message could be a notice of a loss."""
+"""A full queue accepts events again at this level. Otherwise every second message could be `EVENTS_LOST`."""
 
 EVENTS_LOST: Final = "webhook/events-lost"
 NO_POSITION: Final = "00000000-0000-0000-0000-000000000000"
-"""The position while nothing is recorded. Reading after it reports a loss."""
+"""The position while the event log is not recording. Reading the events after it raises EventsLost."""
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -114,7 +114,7 @@ def build_selector(webhook: Webhook) -> EventSelector:
 
 
 def create_notice(event_type: str, message: str, now: float) -> LoggedEvent:
-    """Create an event about the webhook itself, which is in no log."""
+    """Create an event about the webhook itself. It is not written to the event log."""
     return LoggedEvent(Event(random_uuid(), now, event_type, metadata={"message": message}), 0)
 
 

@@ -42,7 +42,7 @@ READ_INDEX_REQUEST: Final = b"q"
 """From a worker: a read index request. Only one is in flight at a time; the response is `ERA`."""
 
 ERA: Final = Struct(">cq")
-"""To a worker: `a` and the store's era, or -1 if the read index could not be confirmed."""
+"""To a worker: `a` and the store's era (how often it was replaced), or -1 if the read index could not be confirmed."""
 
 CONNECTION: Final = Struct(">cBH")
 """In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""

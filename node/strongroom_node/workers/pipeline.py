@@ -79,7 +79,7 @@ class WorkerGateway(Gateway):
         return True
 
     def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
-        """Decide as a standby does, but forward at once what cannot complete here, so that it is not counted twice."""
+        """Decide as a standby does, but forward at once a request that cannot complete here, so it is counted once."""
         route = (None if request.namespace else self._router.find(request.path)) or self._find_route(request)[0]
         if route is not None and (route.type.secrets or route.type.name == "system"):
             return self._select_node(request) is not Where.ANY
@@ -95,10 +95,10 @@ class WorkerMetrics(Metrics):
         self._handled: dict[tuple[str, str, bool], list[float]] = {}
         self._stalls: list[float] = []
 
-    def record_handled(self, request: Request, response: Response | None, duration_seconds: float) -> None:
+    def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a request, unless it was forwarded and the core process has already counted it."""
         if not request.is_forwarded:
-            super().record_handled(request, response, duration_seconds)
+            super().record_completed_request(request, response, duration_seconds)
 
     def record_request(
         self, duration_seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
@@ -118,7 +118,7 @@ class WorkerMetrics(Metrics):
 
 
 class WorkerPipeline(NamedTuple):
-    """What a worker's listeners need. `poll_changes` picks up newly applied entries."""
+    """The objects that a worker's listeners use. `poll_changes` picks up newly applied entries."""
 
     components: Components
     dispatcher: RequestDispatcher

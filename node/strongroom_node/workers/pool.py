@@ -32,7 +32,7 @@ _log = structlog.get_logger("server.workers")
 class WorkerPool:
     """The worker pool. `run` is active while the node is unsealed, and `assign_connection` distributes clients."""
 
-    core_share = 1
+    core_connections_per_cycle = 1
     """Connections that the core process serves itself in each round-robin cycle. Tests set this to 0."""
 
     def __init__(
@@ -90,7 +90,7 @@ class WorkerPool:
         """
         ready = [process for process in self._processes if process.is_ready]
         self._connection_count += 1
-        slot = self._connection_count % (len(ready) + self.core_share) if ready else 0
+        slot = self._connection_count % (len(ready) + self.core_connections_per_cycle) if ready else 0
         if slot >= len(ready) or not ready[slot].send_connection(encode_connection(listener, peer), client):
             return False
         client.close()
@@ -106,7 +106,9 @@ class WorkerPool:
                 _log.error("worker not started", reason=error.strerror)
             else:
                 await self._monitor_worker(process)
-                delay = RESTART_BACKOFF.initial_seconds if process.has_served else RESTART_BACKOFF.increase_delay(delay)
+                delay = (
+                    RESTART_BACKOFF.initial_seconds if process.has_been_ready else RESTART_BACKOFF.increase_delay(delay)
+                )
             if self.may_start.is_set():
                 await asyncio.sleep(delay)
 

@@ -37,7 +37,7 @@ class WorkerProcess:
 
     def __init__(self, memory_descriptor: int, handlers: WorkerHandlers, log: OrderedLog) -> None:
         """Start the worker, which inherits `memory_descriptor`. Raises OSError."""
-        self.is_ready = self.has_served = False
+        self.is_ready = self.has_been_ready = False
         self.missed_reports = 0
         self.in_flight: dict[str, Any] = {}
         self._handlers = handlers
@@ -121,7 +121,7 @@ class WorkerProcess:
         elif message == READ_INDEX_REQUEST:
             self._receiver.start_task(self._confirm_read_index())
         elif message == READY:
-            self.is_ready = self.has_served = True
+            self.is_ready = self.has_been_ready = True
             _log.info("worker started", pid=self.pid)
         elif message == SEAL:
             self._has_sealed.set()

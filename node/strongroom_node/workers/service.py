@@ -150,7 +150,7 @@ class WorkerService:
         while self._mirror is not None:
             self._mirror.log.poll_changes()
             next_trim_delay_seconds = self._mirror.backend.trim()
-            if self._mirror.barrier.keys.is_behind:
+            if self._mirror.barrier.keys.is_root_key_stale:
                 await self._fetch_root_key(self._mirror.barrier)
             await asyncio.sleep(min(POLL_INTERVAL_SECONDS, next_trim_delay_seconds))
 

@@ -34,7 +34,10 @@ class NodeSharedMemory:
 
     @property
     def standalone_era(self) -> int:
-        """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`."""
+        """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`.
+
+        The era counts replacements of the entire store, as by a snapshot restore.
+        """
         return self._int64_view[_STANDALONE_ERA_INDEX]
 
     @standalone_era.setter

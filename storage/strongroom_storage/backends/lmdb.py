@@ -248,8 +248,8 @@ class LMDBBackend:
             self._snapshot.invalidate()
         self._epoch_offset = self.epoch + 1
         self.close()
-        # Readers of the old file keep the old lock file. The new store must not start from the old one's last
-        # transaction.
+        # Readers of the old file keep the old lock file. The new store must not inherit the last transaction ID
+        # that the old lock file records.
         self.file.with_name(LOCK_FILE).unlink(missing_ok=True)
         file.rename(self.file)
         sync_directory(self.file.parent)

@@ -30,12 +30,12 @@ from strongroom_storage.errors import (
 )
 from strongroom_storage.log import Operation, WriteLog
 from strongroom_storage.overlay import Overlay
-from strongroom_storage.record_cache import Decoded, RecordCache
+from strongroom_storage.record_cache import DecodedWrite, RecordCache
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 from strongroom_storage.write_future import WriteFuture
 
-_KEYS_CLASS: Final = "keys"
+_KEYRING_PATH_CLASS: Final = "keys"
 _FRAME_OFFSET: Final = BODY_OFFSET + frame.HEADER.size
 
 
@@ -62,7 +62,7 @@ class Barrier:
         self.is_sealed = True
         self._format_checks: list[Callable[[int], bool]] = []
         self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
-        self.keys = BarrierKeys(backend, partial(self.generation, _KEYS_CLASS))
+        self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_PATH_CLASS))
         self.fence = WriteFence()
         self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
         self._log = log
@@ -189,7 +189,7 @@ class Barrier:
         """Return the error that explains why no key matches a record."""
         if self.is_sealed:
             return BarrierSealed("the barrier is sealed")
-        if self.keys.is_behind:
+        if self.keys.is_root_key_stale:
             return NotActive(STALE_ROOT_KEY_MESSAGE)
         if len(record) <= FLAGS_OFFSET or record[FLAGS_OFFSET] != FLAGS_BARRIER:
             return FrameInvalid("a record has the wrong type for its key")
@@ -208,7 +208,7 @@ class Barrier:
     def submit(
         self,
         writes: Mapping[bytes, bytes | None],
-        decoded: Sequence[Decoded] = (),
+        decoded: Sequence[DecodedWrite] = (),
         replicated: Sequence[Operation] = (),
     ) -> WriteFuture:
         """Encrypt and queue one transaction, or raise BarrierSealed, WriteFenced or KeyTermExhausted.
@@ -236,12 +236,12 @@ class Barrier:
         return write_future
 
     def _complete_write(
-        self, write_future: WriteFuture, keys: list[bytes], transaction_number: int, decoded: Sequence[Decoded]
+        self, write_future: WriteFuture, keys: list[bytes], transaction_number: int, decoded: Sequence[DecodedWrite]
     ) -> None:
         for path, value, decode, decoded_value in decoded:
             # A later write in the same command has the same index, so cache the value only if it was not overwritten.
             if write_future.error is None and self.in_flight.values.get(path.encode()) is value:
                 self.record_cache.update_if_cached(path, write_future.result(), decode, decoded_value, len(value))
-        self.in_flight.remove_writer(keys, transaction_number)
+        self.in_flight.remove_transaction_writes(keys, transaction_number)
         self._writes_in_flight -= 1
         self._has_dropped_overlay = self._has_dropped_overlay and self._writes_in_flight > 0

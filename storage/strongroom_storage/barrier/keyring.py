@@ -10,9 +10,9 @@ from strongroom_storage.errors import CodecInvalid, StoreCorrupt
 
 VERSION: Final = 1
 
-# Vault's default: 90 % of 2**32, so that lost counts do not carry a term over the limit of AES-GCM.
+# Vault's default: 90 % of 2**32, so that encryptions uncounted after a crash cannot exceed AES-GCM's limit.
 OPERATIONS_MAX_DEFAULT: Final = 3_865_470_566
-OPERATIONS_MAX_MIN: Final = 1_000_000  # the lowest `max_operations` that Vault accepts
+OPERATIONS_MAX_LOWER_BOUND: Final = 1_000_000  # the lowest `max_operations` that Vault accepts
 INTERVAL_SECONDS_MIN: Final = 24 * 3600  # the shortest rotation interval that Vault accepts, apart from 0
 
 
@@ -26,8 +26,10 @@ class RotationConfig:
 
     def validate(self) -> Self:
         """Validate the configuration and return it. Raises ValueError with a message for the operator."""
-        if self.operations_max < OPERATIONS_MAX_MIN or self.operations_max > OPERATIONS_MAX_DEFAULT:
-            raise ValueError(f"max_operations must be between {OPERATIONS_MAX_MIN} and {OPERATIONS_MAX_DEFAULT}")
+        if self.operations_max < OPERATIONS_MAX_LOWER_BOUND or self.operations_max > OPERATIONS_MAX_DEFAULT:
+            raise ValueError(
+                f"max_operations must be between {OPERATIONS_MAX_LOWER_BOUND} and {OPERATIONS_MAX_DEFAULT}"
+            )
         if self.interval_seconds and self.interval_seconds < INTERVAL_SECONDS_MIN:
             raise ValueError("interval must be 0 or at least 24 hours")
         return self

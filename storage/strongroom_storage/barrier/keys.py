@@ -30,14 +30,14 @@ class BarrierKeys:
 
     def __init__(self, backend: Backend, generation: Callable[[], int]) -> None:
         self.keyring: Keyring | None = None
-        self.is_behind = False
+        self.is_root_key_stale = False
         """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
         self.by_term: dict[int, AEAD] = {}
         self.by_prefix: dict[bytes, AEAD] = {}
         """The ciphers by the result of `build_record_prefix`, so that a read need not parse a record's header."""
         self.seal_record: Callable[[bytes, bytes], bytes] | None = None
         """Encrypts a key's value under the active term, and returns the record without its index."""
-        self.replacements = 0
+        self.store_replacement_count = 0
         """How many times the entire store has been replaced."""
         self._candidates = RootKeyCandidates()
         self._backend = backend
@@ -60,7 +60,7 @@ class BarrierKeys:
             self.keyring.wipe()
         self._root_key.wipe()
         self._candidates.wipe()
-        self.is_behind = False
+        self.is_root_key_stale = False
         self.keyring = None
         self.by_term = {}
         self.by_prefix = {}
@@ -82,16 +82,16 @@ class BarrierKeys:
         try:
             keyring = self._decrypt_keyring(self._root_key.reveal())
         except RootKeyInvalid:
-            self.is_behind = True
+            self.is_root_key_stale = True
             root_key, keyring = self._decrypt_with_successor()
             self._root_key.wipe()
             self._root_key = SecretBytes(root_key)
-            self._candidates.adopt(root_key)
+            self._candidates.discard_up_to(root_key)
         self._install_keyring(keyring)
 
     def on_store_replaced(self) -> None:
         """Reload the keyring after the entire store was replaced. Raises RootKeyInvalid as `reload` does."""
-        self.replacements += 1
+        self.store_replacement_count += 1
         if self.keyring is None:
             return
         try:
@@ -100,7 +100,7 @@ class BarrierKeys:
             self.by_prefix = {}  # the new store may use other keys for the same terms
             raise
 
-    def expect_root_key(self, root_key: bytes) -> None:
+    def add_root_key_candidate(self, root_key: bytes) -> None:
         """Remember a root key that the stored keyring is about to be encrypted with."""
         self._candidates.add(root_key)
 
@@ -131,7 +131,7 @@ class BarrierKeys:
         """
         self.require_keyring()
         self._candidates.add(decrypt_successor_key(self.by_term, successor))
-        if self.is_behind:
+        if self.is_root_key_stale:
             with suppress(RootKeyInvalid):
                 self.reload()
 
@@ -145,7 +145,7 @@ class BarrierKeys:
 
     def require_current(self) -> None:
         """Raise NotActive if the keys are stale: the stored keyring might not decrypt records encrypted with them."""
-        if self.is_behind:
+        if self.is_root_key_stale:
             raise NotActive(STALE_ROOT_KEY_MESSAGE)
 
     def get_encryption_counts(self) -> dict[int, int]:
@@ -184,7 +184,7 @@ class BarrierKeys:
             self.by_term[term.term].encryptions = max(self.by_term[term.term].encryptions, term.encryptions)
         self.by_prefix = {build_record_prefix(term): aead for term, aead in self.by_term.items()}
         self.keyring = keyring
-        self.is_behind = False
+        self.is_root_key_stale = False
         self._loaded_generation = self._generation()
         active = keyring.active.term
         record_prefix, seal = build_record_prefix(active), self.by_term[active].seal

@@ -62,7 +62,7 @@ class RootKeyCandidates:
         if record is not None:
             yield decrypt_successor_key(keys, record[BODY_OFFSET:])
 
-    def adopt(self, root_key: bytes) -> None:
+    def discard_up_to(self, root_key: bytes) -> None:
         """Wipe the candidate that has become the root key, and all older candidates."""
         used = SecretBytes(root_key)
         if used in self._keys:

@@ -114,7 +114,7 @@ class StoredKeyring:
         The new term is needed because anyone who had the old root key can read the terms stored under it.
         `plain_records` stay readable while sealed; `encrypted_records` are encrypted under the new term. Other members
         must already have received the new root key. Once the write is queued, cancellation is deferred until it
-        completes. Behind a write fence no term is added, because another site numbers the terms.
+        completes. A write-fenced site adds no term, because another site assigns the term numbers.
         """
         keys = self._keys
         async with self._lock:
@@ -126,7 +126,7 @@ class StoredKeyring:
                 if self._is_format_readable(KEY_TRANSFER_FORMAT)
                 else build_successor_record(keys.by_term, root_key)
             )
-            keys.expect_root_key(root_key)
+            keys.add_root_key_candidate(root_key)
             await self._store_keyring(
                 keyring,
                 root_key,
@@ -143,7 +143,7 @@ class StoredKeyring:
         Call this periodically. Returns whether the key was rotated.
         """
         keyring = self._keys.keyring
-        if keyring is None or self._keys.is_behind or not self._log.is_active:
+        if keyring is None or self._keys.is_root_key_stale or not self._log.is_active:
             return False
         active = keyring.active
         encryptions = self._keys.by_term[active.term].encryptions
@@ -178,7 +178,7 @@ class StoredKeyring:
         self._keys.require_current()
         self._log.admit()
         self._fence.check_keys([KEYRING_KEY, *(key for key, _ in extra_operations)])
-        replacements = self._keys.replacements
+        store_replacement_count = self._keys.store_replacement_count
         body = bytes([FLAGS_ROOT]) + keyring.encrypt(root_key, KEYRING_KEY)
         write_future = self._log.submit([(KEYRING_KEY, body), *extra_operations])
         cancelled: asyncio.CancelledError | None = None
@@ -188,7 +188,7 @@ class StoredKeyring:
             except asyncio.CancelledError as error:
                 cancelled = error
         write_future.result()
-        if self._keys.replacements != replacements:
+        if self._keys.store_replacement_count != store_replacement_count:
             raise CommitUnknown("the store was replaced during the write")
         with suppress(RootKeyInvalid):  # another node has rekeyed since; the next refresh detects that too
             self._keys.refresh()

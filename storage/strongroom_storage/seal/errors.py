@@ -1,4 +1,4 @@
-"""The errors of seals, shares and ceremonies."""
+"""The errors of seals, key shares and key ceremonies (init, unseal, rekey, root token generation)."""
 
 from strongroom_storage.errors import StorageError
 
@@ -12,7 +12,7 @@ class SharePlanInvalid(SealError):
 
 
 class ShareInvalid(SealError):
-    """Shares that cannot belong together, or that are not shares at all."""
+    """A key share is malformed, or the shares cannot come from the same key."""
 
 
 class CeremonyRejected(SealError):

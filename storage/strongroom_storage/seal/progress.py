@@ -83,7 +83,7 @@ class UnsealProgress:
         """Return the number of distinct shares submitted."""
         return len(self.shares)
 
-    def offer(self, share: bytes, threshold: int, fresh_nonce: str) -> list[bytes] | None:
+    def submit_share(self, share: bytes, threshold: int, fresh_nonce: str) -> list[bytes] | None:
         """Add a share, and return the complete set once `threshold` is reached. A repeated share is ignored."""
         if self.shares.has(share):
             return None
@@ -116,8 +116,8 @@ class RekeyParameters:
 class RekeyProgress:
     """The state of one rekey: collection of the old shares, then optional verification of the new shares.
 
-    The new key stays in memory until verification completes. `offer` takes the *old* key's threshold. A rekey that
-    was started with a token can be canceled or replaced only with a token (`requires_token`).
+    The new key stays in memory until verification completes. `submit_share` takes the *old* key's threshold. A
+    rekey that was started with a token can be canceled or replaced only with a token (`requires_token`).
     """
 
     parameters: RekeyParameters
@@ -133,7 +133,7 @@ class RekeyProgress:
         """Return whether the old shares were accepted and the new shares await verification."""
         return self._new_key is not None
 
-    def offer(
+    def submit_share(
         self,
         nonce: str,
         share: bytes,
@@ -160,7 +160,9 @@ class RekeyProgress:
         self._new_key = SecretBytes(new_key)
         self.verification_nonce = fresh_nonce
 
-    def offer_verification(self, nonce: str, share: bytes, *, is_authenticated: bool = False) -> list[bytes] | None:
+    def submit_verification_share(
+        self, nonce: str, share: bytes, *, is_authenticated: bool = False
+    ) -> list[bytes] | None:
         """Add a new share, and return the complete set at the *new* threshold. Raises CeremonyRejected."""
         if not self.is_verifying:
             raise CeremonyRejected("no rekey verification in progress")
@@ -206,7 +208,9 @@ class RootGeneration:
     shares: ShareCollector = field(default_factory=ShareCollector)
     requires_token: bool = False
 
-    def offer(self, nonce: str, share: bytes, threshold: int, *, is_authenticated: bool = False) -> list[bytes] | None:
+    def submit_share(
+        self, nonce: str, share: bytes, threshold: int, *, is_authenticated: bool = False
+    ) -> list[bytes] | None:
         """Add a share, and return the complete set once `threshold` is reached. Raises CeremonyRejected."""
         if nonce != self.nonce:
             raise CeremonyRejected(

@@ -4,7 +4,7 @@ A share is the polynomial's values (one byte for each byte of the secret) and th
 The field is GF(2)[z] modulo z^8 + z^4 + z^3 + z + 1 (0x11b).
 
 Each secret value is a *vector*: one integer with an 8-bit lane for each of its bytes. The only product
-needed is vector times public scalar (an x coordinate, or what follows from x coordinates alone). It takes
+needed is vector times public scalar (an x coordinate, or a value derived only from x coordinates). It takes
 the same shifts, masks and additions whatever the lanes hold: no table is indexed and no branch is taken on
 a secret. The code is constant-time only as far as CPython's arithmetic on integers of equal length is.
 

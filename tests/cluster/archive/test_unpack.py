@@ -275,10 +275,10 @@ async def test_state_larger_than_the_free_space_is_rejected(stage, monkeypatch):
     store = await create_store()
     data = build_archive(store)
     for module in (staging, unpacking):
-        monkeypatch.setattr(module, "SPARE_BYTES", 1 << 60)
+        monkeypatch.setattr(module, "FREE_BYTES_MIN", 1 << 60)
     with pytest.raises(StagingRejected, match="must stay free"):
         stage.unpack(data)
-    monkeypatch.setattr(staging, "SPARE_BYTES", 0)
+    monkeypatch.setattr(staging, "FREE_BYTES_MIN", 0)
     with pytest.raises(ArchiveInvalid, match="larger"):
         stage.unpack(data)
 

@@ -55,7 +55,7 @@ class FakeCopy:
 def create_log(database, lease):
     copy = FakeCopy()
     copy.machine.applied_index = 5
-    log = DatabaseLog(database, copy, lease, "a", on_failure=pytest.fail, load=pytest.fail, compactor=None)
+    log = DatabaseLog(database, copy, lease, "a", on_failure=pytest.fail, load_snapshot=pytest.fail, compactor=None)
     log._on_applied()
     return log
 

@@ -47,7 +47,7 @@ class ActiveNode:
             dict.fromkeys(PROTOCOLS, self.receiver.create_link),
             issue_node_certificate(CA, name, time.time()),
             self.receiver.rejection_log,
-            handshake_seconds_max=0.5,
+            handshake_timeout_seconds=0.5,
         )
         self.listener.start()
 
@@ -172,7 +172,7 @@ async def test_request_to_an_unresponsive_server_is_rejected_after_the_connect_t
     async def never_respond(reader, writer) -> None:
         await reader.read()
 
-    standby = ForwardSender(issue_node_certificate(CA, "n2", time.time()), connect_seconds_max=0.05)
+    standby = ForwardSender(issue_node_certificate(CA, "n2", time.time()), connect_timeout_seconds=0.05)
     async with LoopbackServer(never_respond) as server:
         with pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
@@ -345,7 +345,7 @@ async def test_bytes_in_flight_are_bounded(active: ActiveNode, standby: ForwardS
 
 
 async def test_busy_active_node_rejects_requests(active: ActiveNode, standby: ForwardSender, monkeypatch) -> None:
-    monkeypatch.setattr(receiver, "RUNNING_MAX", 1)
+    monkeypatch.setattr(receiver, "RUNNING_REQUESTS_MAX", 1)
     held = await start_request(active, standby, do="wait")
     with pytest.raises(ForwardRejected, match="busy"):
         await standby.forward("n1", active.address, {}, b"", 5)

@@ -16,8 +16,8 @@ from strongroom_cluster.network.join import (
     JoinChallenger,
     JoinFailed,
     JoinRejected,
+    decrypt_grant,
     derive_join_key,
-    open_grant,
     require_admissible,
     solve_challenge,
     validate_address,
@@ -43,8 +43,8 @@ def challenger() -> JoinChallenger:
 def test_holder_of_the_join_key_receives_a_grant(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 101.0)
-    sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
-    grant = open_grant(KEY, sealed, challenge, CANDIDATE)
+    sealed = challenger.encrypt_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
+    grant = decrypt_grant(KEY, sealed, challenge, CANDIDATE)
     assert grant.members == MEMBERS
     assert grant.credentials.trusted_cas == CA.certificate
     create_tls_context(grant.credentials, is_server=True)
@@ -61,9 +61,9 @@ def test_other_key_cannot_solve_a_challenge_or_decrypt_a_grant(challenger: JoinC
         challenger.verify_proof(
             foreign_challenge, solve_challenge(OTHER_KEY, foreign_challenge, CANDIDATE), CANDIDATE, 101.0
         )
-    sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
+    sealed = challenger.encrypt_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
     with pytest.raises(JoinFailed):
-        open_grant(OTHER_KEY, sealed, challenge, CANDIDATE)
+        decrypt_grant(OTHER_KEY, sealed, challenge, CANDIDATE)
 
 
 def test_proof_cannot_be_replayed(challenger: JoinChallenger) -> None:
@@ -150,24 +150,24 @@ def test_arbitrary_bytes_are_rejected_as_challenge_proof_or_grant(challenge: byt
     with pytest.raises(JoinFailed):
         solve_challenge(KEY, challenge, CANDIDATE)
     with pytest.raises(JoinFailed):
-        open_grant(KEY, challenge, proof, CANDIDATE)
+        decrypt_grant(KEY, challenge, proof, CANDIDATE)
 
 
 def test_grant_is_bound_to_its_challenge_and_candidate(challenger: JoinChallenger) -> None:
     challenge, later_challenge = challenger.issue_challenge("n4", 100.0), challenger.issue_challenge("n4", 100.0)
-    sealed = challenger.seal_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
+    sealed = challenger.encrypt_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
     for other_challenge, candidate in (
         (later_challenge, CANDIDATE),
         (challenge, JoinCandidate("n5", CANDIDATE.address)),
     ):
         with pytest.raises(JoinFailed):
-            open_grant(KEY, sealed, other_challenge, candidate)
+            decrypt_grant(KEY, sealed, other_challenge, candidate)
 
 
 def test_challenge_is_not_accepted_as_a_grant(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinFailed):
-        open_grant(KEY, challenge, challenge, CANDIDATE)
+        decrypt_grant(KEY, challenge, challenge, CANDIDATE)
 
 
 def test_challenge_flood_uses_no_memory_and_blocks_no_join(challenger: JoinChallenger, monkeypatch) -> None:

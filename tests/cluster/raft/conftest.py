@@ -20,7 +20,7 @@ from strongroom_cluster.tls import certificates
 from strongroom_cluster.tls.credentials import NodeCredentials
 
 # All nodes share one thread, and other tests share the machine, so short timeouts would cause spurious elections.
-TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_seconds_max=0.6, tick_seconds=0.01)
+TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_timeout_seconds=0.6, tick_seconds=0.01)
 
 
 class Cluster:

@@ -139,9 +139,9 @@ def test_readded_node_starts_with_match_index_zero() -> None:
     world.nodes[offline].crash(is_power_cut=False)
     leader_core.change_members(leader_core.configuration.members.without(offline), lambda _index: None)
     world.run_for(0.5)
-    assert leader_core.configuration.progress[offline].acked
+    assert leader_core.configuration.progress[offline].match_index
     leader_core.change_members(leader_core.configuration.members.with_learner(offline, "h:1"), lambda _index: None)
-    assert leader_core.configuration.progress[offline].acked == 0
+    assert leader_core.configuration.progress[offline].match_index == 0
     assert leader_core.raft.get_match_index(offline) == 0
 
 

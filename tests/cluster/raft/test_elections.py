@@ -137,7 +137,7 @@ def test_learner_never_campaigns() -> None:
     paused = PausedCluster(learners=1)
     (learner,) = paused.learners
     learner.receive(paused.leader.name, messages.TimeoutNow(paused.term))
-    assert not learner.raft.is_successor
+    assert not learner.raft.is_transfer_target
     learner.raft.election_deadline = paused.world.clock - 1
     learner.pump()
     assert not paused.take_sent(messages.PreVoteRequest | messages.VoteRequest)

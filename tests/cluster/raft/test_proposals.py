@@ -33,9 +33,9 @@ async def test_proposal_is_abandoned_after_the_commit_timeout() -> None:
     proposals, (resolved, waiting), abandoned, stats = create_proposals(2)
     resolve_proposal(resolved, 1)
     resolve_proposal(resolved, None)  # only the first result counts
-    proposals.expire(now() + RaftTimings().commit_seconds_max - 1, is_disk_full=False)
+    proposals.expire(now() + RaftTimings().commit_timeout_seconds - 1, is_disk_full=False)
     assert not waiting.done()
-    proposals.expire(now() + RaftTimings().commit_seconds_max + 1, is_disk_full=False)
+    proposals.expire(now() + RaftTimings().commit_timeout_seconds + 1, is_disk_full=False)
     assert resolved.result() == 1
     assert isinstance(waiting.exception(), ProposalTimedOut)
     assert (abandoned, stats.undecided) == ([2], 1)
@@ -45,9 +45,9 @@ async def test_stall_time_of_the_leader_does_not_count_toward_the_commit_timeout
     stalls = SimpleNamespace(own_stall_seconds=100.0)
     proposals, (waiting,), _, _ = create_proposals(1, stalls)
     stalls.own_stall_seconds += 12
-    proposals.expire(now() + RaftTimings().commit_seconds_max + 11, is_disk_full=False)
+    proposals.expire(now() + RaftTimings().commit_timeout_seconds + 11, is_disk_full=False)
     assert not waiting.done()
-    proposals.expire(now() + RaftTimings().commit_seconds_max + 13, is_disk_full=False)
+    proposals.expire(now() + RaftTimings().commit_timeout_seconds + 13, is_disk_full=False)
     assert isinstance(waiting.exception(), ProposalTimedOut)
 
 

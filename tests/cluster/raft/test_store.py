@@ -196,8 +196,9 @@ async def test_store_does_not_open_on_a_full_disk(tmp_path, monkeypatch):
 
 
 NO_TICKS = RaftTimings(
-    election_seconds_min=9e3, election_seconds_max=1e4, heartbeat_seconds=1e3, quorum_seconds_max=9e3, tick_seconds=1e3,
-    commit_seconds_max=1e4, read_seconds_max=1e4,
+    election_seconds_min=9e3, election_seconds_max=1e4, heartbeat_seconds=1e3, quorum_timeout_seconds=9e3,
+    tick_seconds=1e3,
+    commit_timeout_seconds=1e4, read_timeout_seconds=1e4,
 )  # fmt: skip
 
 
@@ -259,7 +260,7 @@ async def test_write_commits_without_a_tick_whichever_node_syncs_last(cluster, m
     written = asyncio.create_task(fill(leader, 1, start=1))
     if is_leader_slow:
         await wait_until(
-            lambda: all(peer.acked > core.raft.commit_index for peer in core.configuration.progress.values())
+            lambda: all(peer.match_index > core.raft.commit_index for peer in core.configuration.progress.values())
         )
         assert not written.done()
         write()
@@ -271,7 +272,7 @@ async def test_write_commits_without_a_tick_whichever_node_syncs_last(cluster, m
 
 
 async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp_path, monkeypatch):
-    store = open_single_node(tmp_path, RaftTimings(commit_seconds_max=3600))  # so that no write fails by timeout
+    store = open_single_node(tmp_path, RaftTimings(commit_timeout_seconds=3600))  # so that no write fails by timeout
     store.bootstrap()
     await store.enter(None)
     await wait_until(lambda: store.log.is_active)

@@ -17,7 +17,7 @@ def test_performance_multiplier_scales_election_and_heartbeat_timings() -> None:
 @pytest.mark.parametrize("multiplier", range(11))
 def test_every_performance_multiplier_lets_a_read_wait_for_an_election(multiplier: int) -> None:
     timings = RaftTimings().scaled(multiplier)
-    assert timings.read_seconds_max >= timings.election_seconds_max
+    assert timings.read_timeout_seconds >= timings.election_seconds_max
 
 
 @pytest.mark.parametrize(
@@ -27,10 +27,10 @@ def test_every_performance_multiplier_lets_a_read_wait_for_an_election(multiplie
         {"tick_seconds": 0.1},
         {"heartbeat_seconds": 0.1},
         {"election_seconds_max": 0.3},
-        {"quorum_seconds_max": 0.05},
-        {"quorum_seconds_max": 0.5},
-        {"connect_seconds_max": 0},
-        {"commit_seconds_max": 0.5},
+        {"quorum_timeout_seconds": 0.05},
+        {"quorum_timeout_seconds": 0.5},
+        {"connect_timeout_seconds": 0},
+        {"commit_timeout_seconds": 0.5},
     ],
 )
 def test_inconsistent_timings_are_rejected(overrides: dict[str, float]) -> None:

@@ -64,7 +64,7 @@ class ListeningTransport(MTLSTransport):
     """A transport with a listener of its own."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(name, RaftTimings(connect_seconds_max=0.5))
+        super().__init__(name, RaftTimings(connect_timeout_seconds=0.5))
         self.credentials = issue_node_certificate(CA, name, time.time())
         self.listener = ClusterListener(
             "127.0.0.1",
@@ -72,7 +72,7 @@ class ListeningTransport(MTLSTransport):
             dict.fromkeys(PROTOCOLS, self.create_link),
             self.credentials,
             self.rejection_log,
-            handshake_seconds_max=0.5,
+            handshake_timeout_seconds=0.5,
         )
 
     @property
@@ -394,7 +394,7 @@ async def test_connection_flood_is_bounded_and_its_logging_is_rate_limited(serve
 async def test_handshakes_from_one_address_cannot_block_members(server, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_PER_ADDRESS_MAX", 3)
     server_transport, _ = server
-    server_transport.listener._handshake_seconds_max = 30.0
+    server_transport.listener._handshake_timeout_seconds = 30.0
     connections = [
         await asyncio.open_connection("127.0.0.1", server_transport.port, local_addr=("127.0.0.9", 0)) for _ in range(8)
     ]

@@ -269,7 +269,7 @@ async def test_corrupt_or_truncated_state_is_discarded(tmp_path: Path) -> None:
 
 async def test_state_larger_than_the_free_space_is_rejected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node(tmp_path)
-    monkeypatch.setattr(staging, "SPARE_BYTES", 1 << 60)
+    monkeypatch.setattr(staging, "FREE_BYTES_MIN", 1 << 60)
     error = await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0)))
     assert isinstance(error, StagingRejected)
     assert "must stay free" in str(error)
@@ -305,7 +305,7 @@ def test_late_checkpoint_does_not_delete_a_newer_one(tmp_path: Path) -> None:
 @pytest.mark.integration
 def test_draft_is_rejected_when_a_write_hits_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The free space check cannot detect a quota."""
-    monkeypatch.setattr(staging, "SPARE_BYTES", 0)
+    monkeypatch.setattr(staging, "FREE_BYTES_MIN", 0)
     draft = StageDraft(tmp_path, staging.UNPACKED_DRAFT)
     with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):
         disk.fill(1 << 20)

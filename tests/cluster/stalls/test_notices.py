@@ -3,12 +3,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_cluster.raft.timeouts import RaftTimings
-from strongroom_cluster.stalls.notices import BEAT_INTERVAL_SECONDS, compute_check_delay, is_tolerated_stall
+from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS, compute_check_delay, is_tolerated_stall
 
 
 @pytest.mark.parametrize(
     ("silence_seconds", "expected"),
-    [(BEAT_INTERVAL_SECONDS, False), (0.1, True), (5 + BEAT_INTERVAL_SECONDS, True), (5.2, False), (30, False)],
+    [
+        (HEARTBEAT_INTERVAL_SECONDS, False),
+        (0.1, True),
+        (5 + HEARTBEAT_INTERVAL_SECONDS, True),
+        (5.2, False),
+        (30, False),
+    ],
 )
 def test_stall_is_tolerated_if_it_lasts_from_two_heartbeat_intervals_to_five_seconds(silence_seconds, expected):
     assert is_tolerated_stall(silence_seconds) is expected

@@ -100,7 +100,9 @@ async def test_reporter_runs_only_while_there_are_peers(pair):
     await connect(sender, receiver)
     process = Path(f"/proc/{reporter.pid}")
     assert b"PRIVATE" not in (process / "cmdline").read_bytes()
-    assert sender.connections.reporter._input.family == socket.AF_UNIX, "/proc can reopen a pipe, but not a socket"
+    assert sender.connections.reporter._stdin_socket.family == socket.AF_UNIX, (
+        "/proc can reopen a pipe, but not a socket"
+    )
     assert "Max core file size        0                    0" in (process / "limits").read_text()
     sender.peer_addresses = []
     await wait_until(lambda: not receiver.connected)

@@ -155,13 +155,13 @@ def list_delays(rate, start, interval, count):
 
 @pytest.mark.parametrize("requests_per_second", [10, 100, 20_000])
 def test_steady_load_is_delivered_five_times_a_second_after_a_burst(requests_per_second):
-    delays = list_delays(delivery.DeliveryRate(), 100.0, 1 / requests_per_second, 100)
+    delays = list_delays(delivery.DeliveryRateLimiter(), 100.0, 1 / requests_per_second, 100)
     assert set(delays[: delivery.BURST_DELIVERIES]) == {0.005}
     assert delays[-1] == pytest.approx(0.2)
     assert max(delays) <= 0.2
 
 
 def test_delivery_delay_returns_to_its_minimum_when_the_request_rate_drops():
-    rate = delivery.DeliveryRate()
+    rate = delivery.DeliveryRateLimiter()
     list_delays(rate, 100.0, 0.0, 30)
     assert set(list_delays(rate, 102.0, 1.0, 100)) == {0.005}

@@ -130,7 +130,7 @@ async def test_server_config_restricts_prefixes_and_new_devices(node, tmp_path):
     await enable_device(node, prefix="@cee: ", **options)
     await wait_until_delivered(node)
     assert Path(options["file_path"]).read_text().startswith('@cee: {"time":')
-    node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_devices=False))
+    node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,)), allows_api_creation=False))
     with pytest.raises(errors.BadRequest, match="does not allow"):
         await enable_device(node, name="other", **options)
 

@@ -215,7 +215,7 @@ def test_spool_is_full_while_records_are_undelivered_or_the_disk_is_low(director
     assert writer.is_full
     writer.delete_before(writer.end)
     assert not writer.is_full
-    monkeypatch.setattr(spool, "_BACKLOG_BYTES", 10)
+    monkeypatch.setattr(spool, "_FREE_SPACE_CHECK_THRESHOLD_BYTES", 10)
     monkeypatch.setattr(spool, "free_bytes", lambda _: spool.FREE_BYTES_MIN - 1)
     writer.update_is_full()
     assert writer.is_full

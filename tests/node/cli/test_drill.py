@@ -9,8 +9,8 @@ from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands import drill
 from strongroom_node.cli.drill import load
+from strongroom_node.cli.drill.addresses import find_reachable_standbys, is_active_node
 from strongroom_node.cli.drill.load import OperationStats, RequestSample, summarize_samples
-from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
 
 MOUNT = "strongroom-drill/"
 STARTED = {
@@ -57,7 +57,7 @@ def build_response(body, status=200):
 
 @pytest.fixture
 def vault(monkeypatch):
-    monkeypatch.setattr(drill, "SETTLE_SECONDS", 0.01)
+    monkeypatch.setattr(drill, "LOAD_AFTER_FAULT_SECONDS", 0.01)
     monkeypatch.setattr(drill, "POLL_INTERVAL_SECONDS", 0.01)
     monkeypatch.setattr(load, "REQUEST_INTERVAL_SECONDS", 0.02)
     with running_fake(vault=FakeCluster()) as fake:
@@ -155,7 +155,7 @@ def test_api_address_that_nodes_share_is_treated_as_a_load_balancer(vault):
 
 
 def test_a_tls_client_is_never_sent_to_a_plaintext_address(vault, monkeypatch):
-    monkeypatch.setattr("strongroom_node.cli.drill.route._read_cluster_id", lambda *_: "c1")
+    monkeypatch.setattr("strongroom_node.cli.drill.addresses._read_cluster_id", lambda *_: "c1")
     addresses = {"n0": "https://127.0.0.1:1", "n1": vault.address, "n2": "https://127.0.0.1:2"}
     assert find_reachable_standbys(SyncClient(Settings(address=addresses["n0"])), "n0", addresses) == [addresses["n2"]]
 

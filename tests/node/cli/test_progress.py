@@ -117,7 +117,7 @@ def test_a_broken_pipe_does_not_abort_the_command():
 
 
 def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_progress(monkeypatch):
-    monkeypatch.setattr("strongroom_node.cli.progress.WAIT_DELAY_SECONDS", 0)
+    monkeypatch.setattr("strongroom_node.cli.progress.LONG_WAIT_THRESHOLD_SECONDS", 0)
     terminal = Terminal()
     context = Context(
         "vault", [], parse_flags(HTTP_FLAGS, [], {}).flags, Streams(io.BytesIO(), io.StringIO(), terminal), {}

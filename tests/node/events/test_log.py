@@ -37,7 +37,7 @@ async def test_event_is_readable_only_after_its_transaction_commits(node):
 
 
 async def test_reading_from_a_position_outside_the_retention_window_raises_events_lost(node, monkeypatch):
-    monkeypatch.setattr(log_module, "WINDOW_EVENTS", 4)
+    monkeypatch.setattr(log_module, "RING_SLOTS", 4)
     await node.log.start_recording()
     position = node.log.get_position()
     for name in "abc":

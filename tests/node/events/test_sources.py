@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.engines.kv.events import measure_event
+from strongroom_node.engines.kv.events import estimate_event_bytes
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ async def test_size_estimate_of_an_event_covers_its_records(node):
     name = "é" * 200
     await node.put(name)
     stored_bytes = sum(len("events/" + key) + node.log.view.size_of(key) for key in ("head", "ring/0001"))
-    assert stored_bytes <= measure_event(node.core.components.router.find("secret/").engine, name)
+    assert stored_bytes <= estimate_event_bytes(node.core.components.router.find("secret/").engine, name)
 
 
 async def test_database_configuration_emits_events(record):

@@ -221,7 +221,7 @@ async def test_invalid_parameter_is_rejected_before_the_websocket_upgrade(node, 
 
 
 async def test_subscription_closes_with_4410_if_it_lags_behind_the_retention_window(node, monkeypatch):
-    monkeypatch.setattr(log_module, "WINDOW_EVENTS", 4)
+    monkeypatch.setattr(log_module, "RING_SLOTS", 4)
     async with node.subscribe("root") as subscriber:
         with node.log.view.transaction() as tx:
             for _ in range(4):

@@ -27,7 +27,7 @@ async def cluster(tmp_path):
         run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_foreign_index=NOWHERE
     )
     hooks = CoreHooks(gateway=gateway_hooks, seal_info=NOWHERE, origin=NOWHERE, observer=NOWHERE, now=lambda: 1.0)
-    cluster = RaftCluster(store, node_info, hooks, events=NOWHERE, autopilot_seconds=1.0)
+    cluster = RaftCluster(store, node_info, hooks, events=NOWHERE, autopilot_interval_seconds=1.0)
     await cluster.bootstrap()
     await store.barrier.keyring.initialize(ROOT_KEY)
     store.barrier.unseal(ROOT_KEY)

@@ -117,7 +117,7 @@ def test_ca_rotation_waits_a_day_for_members_that_do_not_report_their_trusted_ca
     old, new = StoredCA(b"a", b"", 0.0, is_signing=True), StoredCA(b"b", b"", 0.0)
     assert advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS - 1) == (old, new)
     signing = advance_rotation((old, new), [NODE], TRUST_DELAY_SECONDS)
-    assert find_signing_ca(signing).name == new.name
+    assert find_signing_ca(signing).fingerprint == new.fingerprint
     # the CA of their own certificates is unknown
     assert advance_rotation(signing, [NODE], 10 * ROTATION_INTERVAL_SECONDS) == signing
 
@@ -140,7 +140,7 @@ def test_ca_rotation_never_disconnects_a_member(steps: list[str]) -> None:
                 cas = append_ca(cas, StoredCA(str(number).encode(), b"", now), now)
             case "review":
                 records = [
-                    NodeRecord(trusted_ca=item[-1].name, issuing_ca=find_signing_ca(item).name)
+                    NodeRecord(trusted_ca=item[-1].fingerprint, issuing_ca=find_signing_ca(item).fingerprint)
                     for item in cas_by_member.values()
                 ]
                 cas = advance_rotation(cas, records, now)

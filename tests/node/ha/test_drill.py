@@ -64,7 +64,7 @@ async def cluster(monkeypatch):
         monkeypatch.setattr(drill, name, 0.002)
     async with running_node() as node:
         fake = FakeCluster(node)
-        expiry = asyncio.create_task(fake.drills.expire())
+        expiry = asyncio.create_task(fake.drills.run_expiry_loop())
         yield fake
         expiry.cancel()
         await asyncio.wait([expiry])

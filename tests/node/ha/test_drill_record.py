@@ -1,6 +1,6 @@
 import pytest
 
-from strongroom_node.ha.drill_record import DrillRecord, Standbys, find_cooldown_blocker, find_tolerance_blocker
+from strongroom_node.ha.drill_record import DrillRecord, Standbys, find_cooldown_blocker, find_failure_tolerance_blocker
 
 
 def build_record(state="completed"):
@@ -28,7 +28,7 @@ def test_drill_cooldown_is_ignored_after_a_large_backward_clock_step():
 
 def test_failure_tolerance_check_needs_enough_standbys_and_names_the_missing_ones():
     standbys = Standbys({"a": "a:1", "b": "b:1", "c": "c:1", "d": "d:1"}, required=3)
-    assert find_tolerance_blocker(standbys, {"a", "b", "d"}) == ""
-    assert find_tolerance_blocker(standbys, {"a", "c"}).endswith(
+    assert find_failure_tolerance_blocker(standbys, {"a", "b", "d"}) == ""
+    assert find_failure_tolerance_blocker(standbys, {"a", "c"}).endswith(
         "it has 2 (down, sealed or unhealthy: b at b:1, d at d:1)"
     )

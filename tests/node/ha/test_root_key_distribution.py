@@ -15,7 +15,7 @@ from strongroom_storage.errors import RootKeyInvalid
 
 async def test_root_key_is_not_fetched_once_the_barrier_has_it() -> None:
     store: Any = SimpleNamespace(
-        barrier=SimpleNamespace(is_behind=False), log=None, settings=SimpleNamespace(node_id="n0")
+        barrier=SimpleNamespace(is_root_key_stale=False), log=None, settings=SimpleNamespace(node_id="n0")
     )
     distributor = RootKeyDistributor(store, lambda reason: None)
     with capture_logs() as logs:

@@ -99,4 +99,4 @@ def test_installed_package_ignores_a_manual_built_outside_the_package(tmp_path):
     (tmp_path / "build/site/index.html").touch()
     (tmp_path / "target/strongroom_node/http").mkdir(parents=True)
     installed_module = runpy.run_path(shutil.copy(manual.__file__, tmp_path / "target/strongroom_node/http"))
-    assert installed_module["find_site"]() is None
+    assert installed_module["find_directory"]() is None

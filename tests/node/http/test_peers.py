@@ -8,7 +8,7 @@ import pytest
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
 from strongroom_node.ha.gateway import KIND, TERM_FIELD
 from strongroom_node.ha.wire import encode_request
-from strongroom_node.http.peers import PeerRequests
+from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import CommitUnknown
 
@@ -20,7 +20,7 @@ class FakeCore:
         self.is_active = is_active
         self.error = error
         self.requests = []
-        self.cluster = SimpleNamespace(peers=self, gateway=self)
+        self.cluster = SimpleNamespace(peer_handlers=self, gateway=self)
         self.dispatcher = self
 
     async def handle_forwarded(self, request):
@@ -30,7 +30,7 @@ class FakeCore:
 
     async def receive(self, kind, payload=b"", term="0"):
         message = SimpleNamespace(header={KIND: kind, TERM_FIELD: term}, payload=payload, peer="n1")
-        return (await PeerRequests(self)(message)).header["status"]
+        return (await PeerRequestHandler(self)(message)).header["status"]
 
 
 @pytest.mark.parametrize("kind", ["request", "ceremony", "echo", "audit", "drill"])

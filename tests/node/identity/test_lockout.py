@@ -5,7 +5,7 @@ from support.harness.clocks import FakeClock
 from support.harness.mounted import build_mount
 
 from strongroom_node.identity import lockout as module
-from strongroom_node.identity.lockout import LockoutRule, LoginFailures, UserLockout, count_failure
+from strongroom_node.identity.lockout import LockoutSettings, LoginFailures, UserLockout, count_failure
 from strongroom_node.sdk.errors import PermissionDenied
 
 
@@ -74,7 +74,7 @@ def test_old_failures_expire(clock):
 
 def test_counter_resets_only_after_a_period_without_failures():
     """Otherwise an attacker who guesses steadily just below the limit is never locked out."""
-    rule = LockoutRule(counter_reset=10)
+    rule = LockoutSettings(counter_reset=10)
     assert count_failure(rule, None, 0) == LoginFailures(1, 0)
     assert count_failure(rule, LoginFailures(1, 0), 9) == LoginFailures(2, 9)
     assert count_failure(rule, LoginFailures(2, 9), 18) == LoginFailures(3, 18)
@@ -86,8 +86,8 @@ def test_mount_tuning_overrides_the_server_config(clock):
     lockout = UserLockout(
         clock, module.LockoutTables({"all": {"lockout_threshold": "9"}, "userpass": {"lockout_duration": "1h"}})
     )
-    assert lockout.get_rule(userpass_mount()) == LockoutRule(threshold=9, duration=3600)
-    assert lockout.get_rule(tuned) == LockoutRule(3, 2, 30)
+    assert lockout.get_settings(userpass_mount()) == LockoutSettings(threshold=9, duration=3600)
+    assert lockout.get_settings(tuned) == LockoutSettings(3, 2, 30)
     for _ in range(3):
         lockout.record_failure(tuned, "ann")
     with pytest.raises(PermissionDenied):
@@ -110,7 +110,7 @@ def test_lockout_can_be_disabled(clock, disable):
 @pytest.mark.parametrize("invalid", ["soon", "", None, -3, 0, [], {}, True])
 def test_invalid_config_value_keeps_the_default_rule(invalid):
     fields = {"lockout_threshold": invalid, "lockout_duration": invalid, "lockout_counter_reset": invalid}
-    assert LockoutRule().with_overrides(fields) == LockoutRule()
+    assert LockoutSettings().with_overrides(fields) == LockoutSettings()
 
 
 def test_concurrent_logins_beyond_the_threshold_are_denied_whether_they_succeed_or_fail(clock):
@@ -191,9 +191,9 @@ def test_other_namespace_can_neither_unlock_nor_evict_a_locked_user(clock, monke
 
 def test_lockout_setting_for_a_mount_type_overrides_the_setting_for_all_types(clock):
     tables = module.LockoutTables({"all": {"disable_lockout": True}, "userpass": {"disable_lockout": False}})
-    assert not UserLockout(clock, tables).get_rule(userpass_mount()).disabled
+    assert not UserLockout(clock, tables).get_settings(userpass_mount()).disabled
 
 
 @pytest.mark.parametrize("value", [False, "false", "0", ""])
 def test_lockout_disable_set_to_any_form_of_false_leaves_the_lockout_enabled(value):
-    assert not LockoutRule().with_overrides({"lockout_disable": value}).disabled
+    assert not LockoutSettings().with_overrides({"lockout_disable": value}).disabled

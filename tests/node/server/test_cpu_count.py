@@ -33,7 +33,7 @@ def test_usable_cores_follow_the_containers_cpu_quota(quota: str, usable: int, w
     for membership in ("0::/\n", "0::/outside/of/it\n", "", "nonsense\n"):
         (cgroups / "own").write_text(membership)
         assert cpu_count.count_usable_cores() == usable
-        assert cpu_count.count_spare_cores() == workers
+        assert cpu_count.compute_default_worker_count() == workers
 
 
 @pytest.mark.parametrize(

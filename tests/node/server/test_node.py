@@ -74,7 +74,7 @@ async def test_dev_server_is_unsealed_and_serves_metrics(dev):
 
 async def test_log_level_can_be_changed_at_runtime(dev):
     dev.core.host.set_log_level("trace", "http")
-    assert dev.core.host.log_levels()["http"] == "trace"
+    assert dev.core.host.get_log_levels()["http"] == "trace"
 
 
 async def test_no_secret_is_logged(dev):
@@ -170,7 +170,7 @@ async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_fi
         file.write_text(file.read_text() + 'user_lockout "all" { lockout_threshold = 9 }')
         assert node.reload({})
         assert node.core.components.lockout.server_config == {"all": {"lockout_threshold": 9}}
-        assert node.core.host.log_levels()["core"] == "debug"
+        assert node.core.host.get_log_levels()["core"] == "debug"
         assert (await get(url, context=trust_second))[0] == 200
         assert "changed setting requires a restart: setting=max_lease_ttl" in node.stream.getvalue()
 
@@ -183,7 +183,7 @@ async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_fi
         file.write_text("log_level = ")
         assert not node.reload({})
         assert f"{file}:1:" in node.stream.getvalue()
-        assert node.core.host.log_levels()["core"] == "debug"
+        assert node.core.host.get_log_levels()["core"] == "debug"
 
 
 async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logged(tmp_path):

@@ -22,7 +22,7 @@ from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.server.self_init import initializer, staging
 from strongroom_node.server.self_init.requests import RequestFailed, send_request
-from strongroom_node.server.self_init.survey import check_before_opening, survey_nodes
+from strongroom_node.server.self_init.survey import precheck_stanzas, survey_nodes
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown
@@ -57,7 +57,7 @@ async def running_node(path, environ=ENVIRONMENT, *, waits=True, **flags):
     """Start a node, and wait until it is unsealed or has failed."""
     options = ServerOptions(config_paths=(path,), **flags)
     plan = load_server_plan(options, environ)
-    evaluator = await check_before_opening(plan.config, environ)
+    evaluator = await precheck_stanzas(plan.config, environ)
     stream = io.StringIO()
     log = ServerLog(build_log_settings(plan.config), stream)
     node = ServerNode(options, plan, log, options.dev_root_token_id, evaluator)

@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sites.admission import CoreSiteGate
-from strongroom_node.sites.fencing import is_superseded, observe_peer
+from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_server import TOKEN_USED, UNKNOWN_LINK, LinkServer
 from strongroom_node.sites.messages import Activate, Announce, LinkRequest, Shipment, SiteView
 from strongroom_node.sites.receiver import LogReceiver
@@ -102,7 +102,7 @@ def test_only_a_running_or_demoted_primary_is_superseded_and_only_by_a_later_tim
 )
 async def test_site_follows_without_a_full_copy_only_after_a_switchover_to_that_peer(phase, latest, expected):
     site = create_site(phase)
-    await observe_peer(site, LINK, build_view(FIRST, latest))
+    await apply_peer_status(site, LINK, build_view(FIRST, latest))
     state = site.store.state
     assert state.phase is expected
     assert state.needs_snapshot == state.needs_report == (expected is Phase.FENCED)
@@ -112,7 +112,7 @@ async def test_site_follows_without_a_full_copy_only_after_a_switchover_to_that_
 async def test_message_in_flight_of_a_revoked_secondary_cannot_fence_the_primary(link):
     site = create_site(Phase.RUNNING, link)
     before = site.store.state
-    await observe_peer(site, LINK, build_view(FIRST, SECOND))
+    await apply_peer_status(site, LINK, build_view(FIRST, SECOND))
     assert site.store.state == before
 
 
@@ -192,7 +192,7 @@ def test_operation_token_is_valid_only_for_local_paths_of_a_secondary(phase, rul
     token_hash = hashlib.sha256(b"token").digest()
     site = create_site(phase, operation_token_hash=token_hash, operation_token_expire_time=NOW + seconds_left)
     site.lag_seconds = lag_seconds
-    entry = create_gate(site, rule).find_operation_entry(Request(Operation.READ, "sys/path", token="token"))
+    entry = create_gate(site, rule).find_operation_token_entry(Request(Operation.READ, "sys/path", token="token"))
     assert (entry is not None) == is_valid
 
 

@@ -9,7 +9,7 @@ from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.server.plan import load_server_plan
-from strongroom_node.storages.membership import VOTER_FILE
+from strongroom_node.storages.raft_settings import DATA_OWNER_FILE
 from strongroom_node.storages.registry import StorageContext, find_storage
 
 
@@ -46,7 +46,7 @@ async def test_data_directory_is_not_opened_with_another_node_id(tmp_path):
     await open_node_store(tmp_path, "one").close()
 
     # Data from before the ID file existed opens, and so does a new ID that `peers.json` assigns.
-    (tmp_path / "data" / VOTER_FILE).unlink()
+    (tmp_path / "data" / DATA_OWNER_FILE).unlink()
     await open_node_store(tmp_path, "one").close()
     (tmp_path / "data/peers.json").write_text(json.dumps([{"id": "two", "address": "127.0.0.1:8201"}]))
     await open_node_store(tmp_path, "two").close()

@@ -73,7 +73,7 @@ async def test_pre_encoding_a_large_response_does_not_change_its_body(kind, monk
     async with running_node() as node:
         reads = [request for request in await CROWDS[kind].prepare(node, 5) if request[0] in {"list", "read"}]
         plain = [encode_response("id", await send(node, *request)).body for request in reads]
-        monkeypatch.setattr(pacing, "PLAIN_RECORDS_MAX", 0)
+        monkeypatch.setattr(pacing, "PRE_ENCODE_THRESHOLD_RECORDS", 0)
         assert [encode_response("id", await send(node, *request)).body for request in reads] == plain
 
 

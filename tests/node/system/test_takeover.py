@@ -16,7 +16,7 @@ from strongroom_storage.errors import StoreCorrupt
 async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(node):
     assert isinstance(await node.expect_error("read", "sys/takeover"), NotFound)
     assert isinstance(await node.expect_error("update", "sys/takeover/activate"), BadRequest)
-    assert not node.core.components.hold.is_held()
+    assert not node.core.components.hold.is_on_hold()
 
 
 @pytest.mark.integration
@@ -43,7 +43,7 @@ async def test_activation_needs_sudo_in_the_root_namespace_and_can_be_repeated(n
     assert isinstance(error, PermissionDenied)
     await node.request("update", "sys/namespaces/team")
     assert isinstance(await node.expect_error("update", "team/sys/takeover/activate"), RootNamespaceOnly)
-    assert hold.is_held()
+    assert hold.is_on_hold()
     for _ in range(2):
         node.time += 1
         await node.request("update", "sys/takeover/activate")

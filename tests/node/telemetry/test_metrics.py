@@ -82,7 +82,7 @@ def test_series_of_removed_mounts_free_their_slots():
 
 
 def test_cluster_label_is_added_where_vault_has_it():
-    metrics = Metrics(cluster=lambda: "one")
+    metrics = Metrics(get_cluster_name=lambda: "one")
     metrics.readings.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
     metrics.record_token_created("token", "auth/token/", 60, "service")
     text = scrape(metrics)

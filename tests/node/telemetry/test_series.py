@@ -47,8 +47,8 @@ def test_summary_interval_covers_the_period_before_the_last_tick():
     summary.tick()
     summary.observe(100.0)
     interval = summary.interval
-    assert (interval.count, interval.total, interval.low, interval.high, interval.mean) == (3, 6.0, 1.0, 3.0, 2.0)
-    assert interval.deviation == 1.0
+    assert (interval.count, interval.total, interval.min, interval.max, interval.mean) == (3, 6.0, 1.0, 3.0, 2.0)
+    assert interval.stddev == 1.0
     summary.tick()
     assert summary.interval.count == 1
 
@@ -81,7 +81,7 @@ def test_series_read_from_a_source_match_directly_recorded_ones():
             assert [round(value) for value in watched.quantiles() if value == value] == [
                 value for value in summary.quantiles() if value == value
             ]
-            assert round(watched.interval.high) == summary.interval.high
+            assert round(watched.interval.max) == summary.interval.max
             assert (watched_counter.value, watched_counter.interval) == (counter.value, counter.interval)
             for series in (watched, summary, watched_counter, counter):
                 series.tick()

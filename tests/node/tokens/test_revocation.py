@@ -56,7 +56,7 @@ async def test_revocation_deletes_the_cubbyhole_and_revokes_the_leases(harness):
 
 
 async def test_large_token_tree_is_revoked_in_small_transactions(harness, monkeypatch):
-    monkeypatch.setattr(revocation, "STEPS_MAX", 5)
+    monkeypatch.setattr(revocation, "TRANSACTION_COST_MAX", 5)
     tokens = await create_tree(harness, [None] + [0] * 23 + [5] * 7)
     for _ in range(12):
         await harness.lease(tokens[3][1])
@@ -68,7 +68,7 @@ async def test_large_token_tree_is_revoked_in_small_transactions(harness, monkey
 
 @pytest.mark.integration
 async def test_token_chain_deeper_than_the_recursion_limit_is_revoked(harness, monkeypatch):
-    monkeypatch.setattr(revocation, "STEPS_MAX", 64)
+    monkeypatch.setattr(revocation, "TRANSACTION_COST_MAX", 64)
     tokens = await create_tree(harness, [None, *range(1500)])
     await harness.tokens.revoke(tokens[0][1].key)
     assert harness.records() == []
@@ -76,7 +76,7 @@ async def test_token_chain_deeper_than_the_recursion_limit_is_revoked(harness, m
 
 @pytest.mark.parametrize("method", ["revoke", "revoke_orphan"])
 async def test_interrupted_revocation_is_resumed_by_the_next_node(harness, monkeypatch, method):
-    monkeypatch.setattr(revocation, "STEPS_MAX", 4)
+    monkeypatch.setattr(revocation, "TRANSACTION_COST_MAX", 4)
     tokens = await create_tree(harness, [None] + [0] * 10)
     commits = 0
 
@@ -106,7 +106,7 @@ async def test_interrupted_revocation_is_resumed_by_the_next_node(harness, monke
 
 
 async def test_child_created_during_the_parent_revocation_is_rejected_or_revoked(harness, monkeypatch):
-    monkeypatch.setattr(revocation, "STEPS_MAX", 3)
+    monkeypatch.setattr(revocation, "TRANSACTION_COST_MAX", 3)
     tokens = await create_tree(harness, [None] + [0] * 9)
 
     async def create_child(entry):
@@ -148,7 +148,7 @@ async def test_tidy_keeps_valid_records(harness):
 
 async def test_token_tidy_yields_to_the_event_loop(harness, monkeypatch):
     await create_tree(harness, [None, 0, 0, 0, 0, 0, 0, 0])
-    monkeypatch.setattr(revocation, "STEPS_MAX", 2)
+    monkeypatch.setattr(revocation, "TRANSACTION_COST_MAX", 2)
     read = CallsPerIteration(harness.barrier.read)
     monkeypatch.setattr(harness.barrier, "read", read)
     assert await harness.tokens.tidy() == 0
@@ -163,13 +163,13 @@ steps = st.lists(
 @pytest.mark.integration
 @settings(max_examples=25, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(steps, st.integers(1, 8))
-def test_token_tree_matches_the_reference_model(plan, steps_max):
-    asyncio.run(compare_with_model(plan, steps_max))
+def test_token_tree_matches_the_reference_model(plan, cost_max):
+    asyncio.run(compare_with_model(plan, cost_max))
 
 
-async def compare_with_model(plan, steps_max):
+async def compare_with_model(plan, cost_max):
     harness = await TokenHarness.open()
-    before, revocation.STEPS_MAX = revocation.STEPS_MAX, steps_max
+    before, revocation.TRANSACTION_COST_MAX = revocation.TRANSACTION_COST_MAX, cost_max
     parents, tokens, valid = {}, [], set()
     try:
         for action, number in plan:
@@ -192,5 +192,5 @@ async def compare_with_model(plan, steps_max):
             assert set(list_valid(harness, tokens)) == valid
         assert len(harness.records()) == 4 * len(valid) + sum(parents[n] is not None for n in valid)
     finally:
-        revocation.STEPS_MAX = before
+        revocation.TRANSACTION_COST_MAX = before
         await harness.close()

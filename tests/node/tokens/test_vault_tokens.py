@@ -26,7 +26,7 @@ def test_strongroom_tokens_differ_from_vault_tokens_in_length_and_prefix():
     ours = batch.encrypt_token(batch.generate_key(), decrypt_batch_token(TERMS, build_batch_token(STORAGE)).entry)
     assert not ours.startswith(BATCH_PREFIXES)
     others = (sign_token("hvs.a"), build_batch_token(STORAGE, {4: [], 5: [], 10: [], 16: []}, prefix="b."))
-    assert len(ids.generate_service_token() + ".abcdef") <= ids.SHORT_CHARACTERS_MAX < min(map(len, others))
+    assert len(ids.generate_service_token() + ".abcdef") <= ids.SERVICE_TOKEN_CHARACTERS_MAX < min(map(len, others))
 
 
 @settings(max_examples=50)

@@ -15,7 +15,9 @@ def build_counter(path, time, *, operation="read", is_allowed=True, kind=PathKin
 
 
 def create_last_reads(view, existing, now):
-    secrets = SimpleNamespace(identify=lambda path: SecretID("kv", path), exists=lambda secret: secret.name in existing)
+    secrets = SimpleNamespace(
+        resolve_secret=lambda path: SecretID("kv", path), exists=lambda secret: secret.name in existing
+    )
     return LastReads(view, secrets, lambda: now)
 
 

@@ -113,7 +113,7 @@ async def test_merging_counters_preserves_the_totals_and_old_daily_counters_expi
     await node.core.usage.flush()
     await node.core.usage.maintain_namespaces()
     assert len(view.walk()) == 1
-    assert usage.last_reads.get(usage.identify("secret/data/db")) // DAY == last_read // DAY
+    assert usage.last_reads.get(usage.resolve_secret("secret/data/db")) // DAY == last_read // DAY
 
 
 async def load_later(usage, turns):

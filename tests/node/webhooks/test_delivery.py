@@ -127,7 +127,7 @@ async def test_full_queue_drops_new_events_and_notifies_the_receiver_once(hook, 
 
 
 async def test_queued_event_is_delivered_even_after_the_event_log_has_dropped_it(hook, monkeypatch):
-    monkeypatch.setattr(event_log, "WINDOW_EVENTS", 8)
+    monkeypatch.setattr(event_log, "RING_SLOTS", 8)
     monkeypatch.setattr(collector, "SKIPPED_EVENTS_MAX", 1)
     await hook.receiver.close()
     await hook.create(filter='data_path == "secret/data/wanted"')

@@ -239,7 +239,7 @@ async def test_format_is_readable_only_if_the_cluster_and_every_registered_check
 
 async def test_seal_wipes_the_root_key_the_term_keys_and_pending_root_keys(vault: Any) -> None:
     keys = vault.barrier.keys
-    keys.expect_root_key(OTHER_ROOT)
+    keys.add_root_key_candidate(OTHER_ROOT)
     secrets = [keys._root_key, keys.keyring.active.key, *keys._candidates._keys]
     vault.barrier.seal()
     assert [len(secret) for secret in secrets] == [0, 0, 0]

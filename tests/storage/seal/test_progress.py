@@ -21,23 +21,23 @@ REKEY_PARAMETERS = RekeyParameters(SharePlan(3, 2), requires_verification=True)
 
 def test_unseal_attempt_keeps_its_first_nonce_and_completes_at_the_threshold():
     progress = UnsealProgress()
-    assert progress.offer(b"a" * 33, 3, "one") is None
-    assert progress.offer(b"b" * 33, 3, "two") is None
+    assert progress.submit_share(b"a" * 33, 3, "one") is None
+    assert progress.submit_share(b"b" * 33, 3, "two") is None
     assert (progress.nonce, progress.count) == ("one", 2)
-    assert progress.offer(b"c" * 33, 3, "three") == [b"a" * 33, b"b" * 33, b"c" * 33]
+    assert progress.submit_share(b"c" * 33, 3, "three") == [b"a" * 33, b"b" * 33, b"c" * 33]
     assert (progress.nonce, progress.count) == ("", 0)
 
 
 def test_duplicate_share_is_not_counted():
     progress = UnsealProgress()
     for _ in range(5):
-        assert progress.offer(b"a" * 33, 2, "n") is None
+        assert progress.submit_share(b"a" * 33, 2, "n") is None
     assert progress.count == 1
 
 
 def test_reset_discards_shares_and_nonce():
     progress = UnsealProgress()
-    progress.offer(b"a" * 33, 3, "n")
+    progress.submit_share(b"a" * 33, 3, "n")
     progress.reset()
     assert (progress.nonce, progress.count) == ("", 0)
 
@@ -49,7 +49,7 @@ def test_unseal_completes_exactly_at_the_threshold_of_distinct_shares(shares, th
     distinct_shares = set()
     for share in shares:
         distinct_shares.add(share)
-        collected = progress.offer(share, threshold, "n")
+        collected = progress.submit_share(share, threshold, "n")
         assert (collected is not None) == (len(distinct_shares) == threshold)
         if collected is not None:
             assert set(collected) == distinct_shares
@@ -72,35 +72,35 @@ def test_rekey_rejects_a_wrong_nonce():
     progress = RekeyProgress(REKEY_PARAMETERS, "mine")
     for nonce in ("", "other", "mine ", "é"):
         with pytest.raises(CeremonyRejected, match='nonce for this rekey operation is "mine"'):
-            progress.offer(nonce, b"a" * 33, 2)
+            progress.submit_share(nonce, b"a" * 33, 2)
     assert len(progress.shares) == 0
 
 
 def test_rekey_rejects_a_duplicate_share():
     progress = RekeyProgress(REKEY_PARAMETERS, "n")
-    assert progress.offer("n", b"a" * 33, 2) is None
+    assert progress.submit_share("n", b"a" * 33, 2) is None
     with pytest.raises(CeremonyRejected, match="already been provided during this generation operation"):
-        progress.offer("n", b"a" * 33, 2)
-    assert progress.offer("n", b"b" * 33, 2) == [b"a" * 33, b"b" * 33]
+        progress.submit_share("n", b"a" * 33, 2)
+    assert progress.submit_share("n", b"b" * 33, 2) == [b"a" * 33, b"b" * 33]
     assert len(progress.shares) == 0
 
 
 def test_rekey_verification_holds_the_new_key_until_new_shares_are_submitted():
     progress = RekeyProgress(REKEY_PARAMETERS, "n")
     with pytest.raises(CeremonyRejected, match="no rekey verification in progress"):
-        progress.offer_verification("v", b"a" * 33)
+        progress.submit_verification_share("v", b"a" * 33)
     progress.begin_verification(b"new" * 8, "v")
     with pytest.raises(CeremonyRejected, match=r'already finished.*"v"'):
-        progress.offer("n", b"a" * 33, 2)
+        progress.submit_share("n", b"a" * 33, 2)
     with pytest.raises(CeremonyRejected, match='verify operation is "v"'):
-        progress.offer_verification("n", b"a" * 33)
-    assert progress.offer_verification("v", b"a" * 33) is None
+        progress.submit_verification_share("n", b"a" * 33)
+    assert progress.submit_verification_share("v", b"a" * 33) is None
     with pytest.raises(CeremonyRejected, match="verify operation"):
-        progress.offer_verification("v", b"a" * 33)
+        progress.submit_verification_share("v", b"a" * 33)
     progress.restart_verification("w")
     assert (progress.verification_nonce, len(progress.verification_shares)) == ("w", 0)
-    assert progress.offer_verification("w", b"a" * 33) is None
-    assert progress.offer_verification("w", b"b" * 33) is not None
+    assert progress.submit_verification_share("w", b"a" * 33) is None
+    assert progress.submit_verification_share("w", b"b" * 33) is not None
     assert progress.matches(b"new" * 8)
     assert not progress.matches(b"new" * 7)
     progress.wipe()
@@ -112,10 +112,10 @@ def test_rekey_verification_holds_the_new_key_until_new_shares_are_submitted():
 def test_root_generation_rejects_a_wrong_nonce_and_duplicate_shares():
     generation = RootGeneration("n", otp="x")
     with pytest.raises(CeremonyRejected, match='root generation operation is "n"'):
-        generation.offer("m", b"a" * 33, 2)
-    generation.offer("n", b"a" * 33, 2)
+        generation.submit_share("m", b"a" * 33, 2)
+    generation.submit_share("n", b"a" * 33, 2)
     with pytest.raises(CeremonyRejected, match="already been provided"):
-        generation.offer("n", b"a" * 33, 2)
+        generation.submit_share("n", b"a" * 33, 2)
     generation.wipe()
     assert (generation.otp, len(generation.shares)) == ("", 0)
 
@@ -135,18 +135,18 @@ def test_backup_groups_shares_by_pgp_fingerprint():
 def test_share_is_a_duplicate_regardless_of_its_position_and_authentication():
     generation = RootGeneration("n")
     for share, is_vouched in ((b"a", False), (b"b", True), (b"c", True)):
-        generation.offer("n", share, 5, is_authenticated=is_vouched)
+        generation.submit_share("n", share, 5, is_authenticated=is_vouched)
     for share in (b"a", b"b", b"c"):
         for is_vouched in (False, True):
             with pytest.raises(CeremonyRejected, match="already been provided"):
-                generation.offer("n", share, 5, is_authenticated=is_vouched)
+                generation.submit_share("n", share, 5, is_authenticated=is_vouched)
 
 
 def test_authenticated_shares_survive_a_forged_share_and_are_wiped_once_they_reach_the_threshold():
     progress = RekeyProgress(REKEY_PARAMETERS, "n")
-    assert progress.offer("n", b"a", 2, is_authenticated=True) is None
-    assert progress.offer("n", b"forged", 2) == [b"forged", b"a"]
-    assert progress.offer("n", b"b", 2, is_authenticated=True) == [b"a", b"b"]
+    assert progress.submit_share("n", b"a", 2, is_authenticated=True) is None
+    assert progress.submit_share("n", b"forged", 2) == [b"forged", b"a"]
+    assert progress.submit_share("n", b"b", 2, is_authenticated=True) == [b"a", b"b"]
     assert len(progress.shares) == 0
 
 
@@ -156,9 +156,9 @@ def test_restarted_verification_rejects_the_previous_nonce():
     progress.restart_verification("w")
     for nonce in ("v", ""):
         with pytest.raises(CeremonyRejected, match="incorrect nonce"):
-            progress.offer_verification(nonce, b"a")
+            progress.submit_verification_share(nonce, b"a")
 
 
 def test_root_generation_rejects_an_empty_nonce():
     with pytest.raises(CeremonyRejected, match="incorrect nonce"):
-        RootGeneration("n").offer("", b"a", 2)
+        RootGeneration("n").submit_share("", b"a", 2)

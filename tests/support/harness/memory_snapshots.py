@@ -35,7 +35,7 @@ class MemoryWriter:
     """An incoming snapshot that is held in memory."""
 
     def __init__(self, backend: InmemBackend, index: int, term: int, installed: Callable[[], None]) -> None:
-        self.index, self.offset, self.stored = index, 0, 0
+        self.index, self.offset, self.stored_bytes = index, 0, 0
         self._term = term
         self._backend = backend
         self._installed = installed
@@ -45,7 +45,7 @@ class MemoryWriter:
 
     def write(self, data: bytes, stored: Callable[[], None]) -> None:
         """Parse the next chunk and call `stored`."""
-        self.offset = self.stored = self.offset + len(data)
+        self.offset = self.stored_bytes = self.offset + len(data)
         try:
             self._records += self._parser.feed(data)
         except SnapshotInvalid as error:

@@ -49,7 +49,7 @@ class Engines:
     def is_on_hold(self):
         return False
 
-    def waits_for_activation(self, lease):
+    def is_blocked_by_hold(self, lease):
         return False
 
     async def revoke(self, lease):

@@ -130,7 +130,7 @@ class RaftJournal:
             self.evict_before_restore(applied[-1])
 
     def _assume_vote_cast(self, term: int) -> None:
-        """Assume that this node has voted in `term`, which it has been in, if the vote file has an older term."""
+        """Assume that this node has voted in `term` if it reached that term but the vote file has an older one."""
         if self._term < term:
             self.setCurrentTerm(term, _UNKNOWN_VOTE)
 
@@ -216,7 +216,7 @@ class RaftJournal:
         self.restores = [pair for pair in self.restores if pair[0] > index]
         self.deleteEntriesTo(index - self.base_index)
 
-    def restart_at(self, index: int, term: int) -> None:
+    def reset_after_snapshot(self, index: int, term: int) -> None:
         """Reset the log to continue after a durable snapshot. No write may be in progress."""
         if self.is_writing:
             raise LogDiverged("the journal cannot be reset during a write")
@@ -224,7 +224,7 @@ class RaftJournal:
         self.is_full = False
         self._storage.reset(index)
         self._entries = [(bytes([KIND_NOOP]), index, term)]
-        self.ack_watermark.restart(self.end)
+        self.ack_watermark.reset_after_snapshot(self.end)
         self._bytes = 0
         self._member_entries.clear()
         self.restores.clear()
@@ -343,7 +343,7 @@ class RaftJournal:
         self._member_entries = retained + [pair for pair in self._member_entries if pair[0] > self.commit_index]
 
     def clear(self) -> None:
-        """Raise LogDiverged: only a snapshot may replace the log, through `restart_at`."""
+        """Raise LogDiverged: only a snapshot may replace the log, through `reset_after_snapshot`."""
         raise LogDiverged("pysyncobj tried to clear the log")
 
     @overload

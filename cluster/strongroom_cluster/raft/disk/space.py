@@ -1,6 +1,6 @@
 """The rules for low and full disks on a node and in its cluster. No I/O: times and sizes are passed in.
 
-While a leader has less than the reserve free, it rejects new commands. In-flight entries can then still be written and
+While a leader's free space is below the reserve, it rejects new commands. In-flight entries can still be written and
 applied everywhere, and reads continue. If a node's journal or store cannot grow (another program used the reserve, or a
 quota applies), the node stops acknowledging and applying, and retries on a timer. Meanwhile it accepts no entries, does
 not campaign, and is not chosen for a leadership transfer. Followers report their disk status in their responses. A

@@ -44,8 +44,8 @@ class WatermarkStorage(Protocol):
         """Return the last durable journal entry and the latest stored term that were recorded."""
         ...
 
-    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
-        """Record that the journal holds `end`. This survives a process crash, and with `is_synced` a power failure."""
+    def save_end(self, end: LogEnd, *, should_sync: bool = False) -> None:
+        """Record that the journal holds `end`. It survives a process crash, and with `should_sync` a power failure."""
         ...
 
     def save_term(self, term: int) -> None:
@@ -64,7 +64,7 @@ class MemoryWatermark:
         """Return an empty watermark."""
         return EMPTY_LOG_END, 0
 
-    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, should_sync: bool = False) -> None:
         """Do nothing."""
 
     def save_term(self, term: int) -> None:
@@ -97,9 +97,9 @@ class AckWatermark:
         The change is synced first: a power failure in between must not leave a watermark without its entry.
         """
         if self.watermark.last_index > index and not self.has_missing_entries:
-            self._set_watermark(EMPTY_LOG_END, is_synced=True)
+            self._set_watermark(EMPTY_LOG_END, should_sync=True)
 
-    def restart(self, end: LogEnd) -> None:
+    def reset_after_snapshot(self, end: LogEnd) -> None:
         """Update the watermark after a leader's snapshot has reset the log to `end`."""
         if end > self.watermark or not self.has_missing_entries:
             self._set_watermark(end)
@@ -117,7 +117,7 @@ class AckWatermark:
 
     def accept_loss(self, end: LogEnd) -> None:
         """Lower the watermark to `end` because an operator has accepted the loss."""
-        self._set_watermark(end, is_synced=True)
+        self._set_watermark(end, should_sync=True)
         self.has_missing_entries = False
 
     def save_term(self, term: int) -> None:
@@ -128,9 +128,9 @@ class AckWatermark:
         """Close the watermark's storage. Idempotent."""
         self._storage.close()
 
-    def _set_watermark(self, end: LogEnd, *, is_synced: bool = False) -> None:
+    def _set_watermark(self, end: LogEnd, *, should_sync: bool = False) -> None:
         self.watermark = end
-        self._storage.save_end(end, is_synced=is_synced)
+        self._storage.save_end(end, should_sync=should_sync)
 
 
 class FileWatermark:
@@ -145,20 +145,20 @@ class FileWatermark:
         is_new = not path.exists()
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         if is_new:
-            self._write(0, bytes(2 * _SECTOR_BYTES), is_synced=True)
+            self._write(0, bytes(2 * _SECTOR_BYTES), should_sync=True)
             sync_directory(path.parent)
 
     def load(self) -> tuple[LogEnd, int]:
         """Return the saved watermark. An unreadable record counts as empty, which only weakens the check."""
         return self._read(0), self._read(_SECTOR_BYTES).term
 
-    def save_end(self, end: LogEnd, *, is_synced: bool = False) -> None:
+    def save_end(self, end: LogEnd, *, should_sync: bool = False) -> None:
         """Write the record of the log's end."""
-        self._write(0, _encode_record(end), is_synced=is_synced)
+        self._write(0, _encode_record(end), should_sync=should_sync)
 
     def save_term(self, term: int) -> None:
         """Write the record of the term."""
-        self._write(_SECTOR_BYTES, _encode_record(LogEnd(term, 0)), is_synced=False)
+        self._write(_SECTOR_BYTES, _encode_record(LogEnd(term, 0)), should_sync=False)
 
     def close(self) -> None:
         """Close the file."""
@@ -176,10 +176,10 @@ class FileWatermark:
             _log.warning("watermark of acknowledged entries is unreadable", file=str(self._path), offset=offset)
         return EMPTY_LOG_END
 
-    def _write(self, offset: int, content: bytes, *, is_synced: bool) -> None:
+    def _write(self, offset: int, content: bytes, *, should_sync: bool) -> None:
         try:
             write_all(self._file, content, offset)
-            if is_synced:
+            if should_sync:
                 os.fdatasync(self._file)
         except OSError as error:
             if not is_disk_full_error(error):  # some file systems need space to overwrite; the watermark then lags

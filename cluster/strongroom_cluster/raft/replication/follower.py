@@ -61,8 +61,8 @@ class FollowerReplication:
         if context.space.is_full and message.entries:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())
-        is_strict = context.corrections.truncates_conflicts_only
-        match = match_entries(context.journal, message, truncates_conflicts_only=is_strict)
+        conflicts_only = context.syncobj_fixes.truncates_conflicts_only
+        match = match_entries(context.journal, message, truncates_conflicts_only=conflicts_only)
         if match.match_index is None:
             # Do only what pysyncobj does for any message from a leader: adopt its term and follow it.
             raft.handle_append_entries(peer, message.term)
@@ -96,9 +96,9 @@ class FollowerReplication:
         """Acknowledge entries once they are durable. Acknowledge a heartbeat immediately, up to the durable index."""
         term = self._raft.term
         self.last_match = max(self.last_match, (term, match_index))
-        durable = self._context.journal.durable_index
-        if match_index <= durable or not message.entries:
-            self._send_ack(peer, min(match_index, durable) + 1, message.round)
+        durable_index = self._context.journal.durable_index
+        if match_index <= durable_index or not message.entries:
+            self._send_ack(peer, min(match_index, durable_index) + 1, message.round)
         else:
             self._deferred_ack.defer(peer, term, match_index, message.round)
 
@@ -107,11 +107,11 @@ class FollowerReplication:
         if self._deferred_ack.pending is None:
             return
         peer, term, match_index, round_number = self._deferred_ack.pending
-        durable = self._context.journal.durable_index
-        if term != self._raft.term or match_index <= durable:
+        durable_index = self._context.journal.durable_index
+        if term != self._raft.term or match_index <= durable_index:
             self._deferred_ack.drop()
         if term == self._raft.term:
-            self._send_ack(peer, min(match_index, durable) + 1, round_number)
+            self._send_ack(peer, min(match_index, durable_index) + 1, round_number)
 
     def _send_ack(self, peer: str, next_index: int, round_number: int, *, is_success: bool = True) -> None:
         """Respond to AppendEntries with the index after the matching durable entries, or the index to resend from."""

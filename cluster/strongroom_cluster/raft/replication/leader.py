@@ -15,7 +15,10 @@ from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
 class LeaderReplication:
-    """Replicates the log in numbered rounds. A round that a majority acknowledges also confirms pending reads."""
+    """Replicates the log in rounds: numbered broadcasts of AppendEntries.
+
+    A round that a majority acknowledges also confirms leadership for the pending reads.
+    """
 
     def __init__(
         self,
@@ -39,7 +42,7 @@ class LeaderReplication:
         self._sent_at = 0.0
 
     def begin_term(self) -> None:
-        """Reset the record of the last round for a new term."""
+        """Reset the last sent indexes for a new term, so that a round is due immediately."""
         self._last_sent_indexes = (0, 0)
 
     def is_round_due(self, current_time: float) -> bool:
@@ -104,7 +107,7 @@ class LeaderReplication:
 
     def on_ack(self, peer: str, message: wire.AppendResponse) -> None:
         """Handle an AppendEntries response, ignoring those from other terms."""
-        is_stale = message.term != self._raft.term and self._context.corrections.term_tagged_acks
+        is_stale = message.term != self._raft.term and self._context.syncobj_fixes.term_tagged_acks
         progress = self._configuration.progress.get(peer)
         if not self._raft.is_leader or is_stale or progress is None:
             return
@@ -116,7 +119,7 @@ class LeaderReplication:
             self._advance_match_index(peer, progress, message)
             self._send_more_entries(peer, progress)
         elif progress.on_rejected(message.next_index, message.round, self._round):
-            self._raft.set_match_index(peer, progress.acked)  # lower than before if the follower lost entries
+            self._raft.set_match_index(peer, progress.match_index)  # lower than before if the follower lost entries
             self._round += 1
             self._send_more_entries(peer, progress)
 
@@ -130,7 +133,7 @@ class LeaderReplication:
         if progress is None or not raft.is_leader or message.term != raft.term or not message.is_success:
             return False
         if (
-            message.next_index > max(progress.acked, raft.commit_index) + 1
+            message.next_index > max(progress.match_index, raft.commit_index) + 1
             or message.disk_status != progress.disk_status
         ):
             return False
@@ -161,7 +164,7 @@ class LeaderReplication:
     def _advance_match_index(self, peer: str, progress: FollowerProgress, message: wire.AppendResponse) -> None:
         """Advance a follower's match index, which the commit rule counts."""
         progress.on_accepted(message.next_index, message.round)
-        self._raft.set_match_index(peer, progress.acked)
+        self._raft.set_match_index(peer, progress.match_index)
 
     def complete_confirmed_reads(self) -> None:
         """Complete the reads whose round a majority has acknowledged."""

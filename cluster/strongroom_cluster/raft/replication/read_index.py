@@ -15,7 +15,7 @@ from strongroom_cluster.raft.replication.leader import LeaderReplication
 from strongroom_cluster.raft.replication.read_queues import FollowerReads, ReadCallback
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
-# The largest number of voters for which the leader and one follower form a quorum.
+# The largest voter count for which the leader and one follower form a quorum.
 _TWO_NODE_QUORUM_VOTERS_MAX: Final = 3
 
 
@@ -47,7 +47,7 @@ class ReadIndexProtocol:
 
         Call `send_requests` soon afterwards, once for all pending reads.
         """
-        deadline = now() + self._context.timings.read_seconds_max
+        deadline = now() + self._context.timings.read_timeout_seconds
         if self._configuration.is_removed or self._configuration.is_excluded:
             callback(None)
         elif self._raft.is_leader:
@@ -109,9 +109,11 @@ class ReadIndexProtocol:
         leader = self._raft.leader
         if self._follower_reads.is_idle or leader is None or leader == self._context.name:
             return
-        number = self._follower_reads.start_request_if_due(current_time, self._context.timings.election_seconds_min)
-        if number:
-            self._context.network.send(leader, wire.ReadRequest(self._raft.term, number))
+        request_number = self._follower_reads.start_request_if_due(
+            current_time, self._context.timings.election_seconds_min
+        )
+        if request_number:
+            self._context.network.send(leader, wire.ReadRequest(self._raft.term, request_number))
 
     # Messages
 
@@ -121,10 +123,10 @@ class ReadIndexProtocol:
         Between writes, all messages qualify. They skip the pump, which would be a third of the cost of a read.
         """
         match message:
-            case wire.ReadRequest(term, number):
-                self._on_request(peer, term, number)
-            case wire.ReadReply(term, number, index):
-                self._on_reply(term, number, index)
+            case wire.ReadRequest(term, request_number):
+                self._on_request(peer, term, request_number)
+            case wire.ReadReply(term, request_number, index):
+                self._on_reply(term, request_number, index)
             case wire.AppendEntries(entries=()):
                 return self._follower_replication.on_heartbeat(peer, message)
             case wire.AppendResponse():
@@ -133,7 +135,7 @@ class ReadIndexProtocol:
                 return False
         return True
 
-    def _on_request(self, peer: str, term: int, number: int) -> None:
+    def _on_request(self, peer: str, term: int, request_number: int) -> None:
         """Respond to a follower's read index request.
 
         The request itself proves that its sender was in this term after its reads arrived. If the sender and this node
@@ -141,23 +143,23 @@ class ReadIndexProtocol:
         """
         raft, members, send = self._raft, self._configuration.members, self._context.network.send
         if peer not in members or not raft.is_leader or term != raft.term:
-            send(peer, wire.ReadReply(raft.term, number, 0))
+            send(peer, wire.ReadReply(raft.term, request_number, 0))
         elif (
             raft.is_established_leader
             and peer in members.voters
             and self._context.name in members.voters
             and len(members.voters) <= _TWO_NODE_QUORUM_VOTERS_MAX
         ):
-            send(peer, wire.ReadReply(term, number, raft.commit_index))
+            send(peer, wire.ReadReply(term, request_number, raft.commit_index))
         else:
-            self.request_read_index(lambda index: send(peer, wire.ReadReply(term, number, index or 0)))
+            self.request_read_index(lambda index: send(peer, wire.ReadReply(term, request_number, index or 0)))
 
-    def _on_reply(self, term: int, number: int, index: int) -> None:
+    def _on_reply(self, term: int, request_number: int, index: int) -> None:
         """Handle the leader's read index. It also advances the commit index, without waiting for AppendEntries."""
         raft = self._raft
         match_term, match_index = self._follower_replication.last_match
         if term == match_term == raft.term and raft.commit_index < index <= match_index:
             raft.advance_commit_index(index)
             self._wake()
-        self._follower_reads.on_read_reply(number, index)
+        self._follower_reads.on_read_reply(request_number, index)
         self._follower_reads.complete_ready(raft.applied_index)

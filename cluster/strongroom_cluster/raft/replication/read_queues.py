@@ -79,10 +79,10 @@ class LeaderReads:
 class FollowerReads:
     """The reads pending on a follower. One request to the leader at a time covers all reads queued before it.
 
-    `_number` starts at a random value, so that a response from before a restart cannot match a new request.
+    `_request_number` starts at a random value, so that a response from before a restart matches no new request.
     """
 
-    _number: int
+    _request_number: int
     _unsent: list[_PendingRead] = field(default_factory=list)
     _in_flight: list[_PendingRead] = field(default_factory=list)
     _confirmed: list[_PendingRead] = field(default_factory=list)
@@ -105,9 +105,9 @@ class FollowerReads:
         if self._in_flight or not self._unsent:
             return 0
         self._in_flight, self._unsent = self._unsent, []
-        self._number += 1
+        self._request_number += 1
         self._request_deadline = now + timeout_seconds
-        return self._number
+        return self._request_number
 
     def schedule_retry(self) -> None:
         """Make the in-flight request due for a retry: the leader changed, and the old one may never respond."""
@@ -115,7 +115,7 @@ class FollowerReads:
 
     def on_read_reply(self, number: int, index: int) -> None:
         """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
-        if number == self._number and index:
+        if number == self._request_number and index:
             sent_reads, self._in_flight = self._in_flight, []
             for read in sent_reads:
                 read.index = index

@@ -167,7 +167,7 @@ class SnapshotCatchup:
             self._incoming_from = peer
             self._incoming_timer = _ProgressTimer(now())
         if self._is_finishing:
-            self._request_offset(peer, part, incoming.stored)
+            self._request_offset(peer, part, incoming.stored_bytes)
             return
         if incoming.failure is not None:
             self._abandon_snapshot(peer, part, incoming, incoming.failure)
@@ -178,15 +178,15 @@ class SnapshotCatchup:
                 self._is_finishing = True
                 incoming.finish(lambda error: self._on_snapshot_finished(peer, part, incoming, error))
         else:
-            self._request_offset(peer, part, incoming.stored)
+            self._request_offset(peer, part, incoming.stored_bytes)
 
     def _on_part_stored(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter) -> None:
         """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
         if incoming is self._incoming:
-            self._request_offset(peer, part, incoming.stored)
+            self._request_offset(peer, part, incoming.stored_bytes)
             timer, current_time = self._incoming_timer, now()
             if timer.is_due(current_time):
-                fields = timer.build_log_fields(incoming.stored, current_time)
+                fields = timer.build_log_fields(incoming.stored_bytes, current_time)
                 self._context.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
@@ -226,7 +226,7 @@ class SnapshotCatchup:
         self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
-            return  # this node has withdrawn in the meantime
+            return  # the snapshot was discarded meanwhile, because this node is stopping
         if error is not None:
             self._is_finishing = False
             self._abandon_snapshot(peer, part, incoming, error)
@@ -269,7 +269,7 @@ class SnapshotCatchup:
             self._incoming = None
 
     def discard_incoming(self) -> None:
-        """Discard any incoming snapshot because this node is withdrawing from the cluster."""
+        """Discard any incoming snapshot because this node stops participating in Raft."""
         incoming, self._incoming, self._pending_install = self._incoming, None, None
         self._is_finishing = False
         if incoming is not None:

@@ -6,7 +6,8 @@ entries. So the leader first sends the state to its peers, which *stage* it next
 staged it, the leader appends a restore entry, which commits like any other. A node accepts that entry only if it has
 the staged state, so every node that has the entry can apply it.
 
-Until then the cluster operates normally. A staged state that goes unused is deleted.
+Until then the cluster operates normally. A staged state that goes unused is deleted. Variables and fields named `stage`
+hold the ID of a staged state.
 """
 
 from collections.abc import Callable
@@ -32,7 +33,7 @@ _log = structlog.get_logger("strongroom.raft")
 PART_BYTES: Final = 64 << 10
 WINDOW_BYTES: Final = 8 * PART_BYTES
 
-# A restore is aborted if no node makes progress for this long. Even slow disks sync a gigabyte in less.
+# A restore is aborted if no node makes progress for this long. Even slow disks sync a gigabyte faster.
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
@@ -90,7 +91,7 @@ class _IncomingState:
     term: int
     writer: StageWriter
     offset: int = 0  # bytes received
-    stored: int = 0  # bytes written to disk
+    stored_bytes: int = 0  # bytes written to disk
     is_finishing: bool = False
 
 
@@ -107,7 +108,7 @@ class RestoreCoordinator:
         self._node = node
         self._request: _RestoreRequest | None = None
         self._last_progress_at = 0.0  # when a node last made progress
-        self._majority_since: float | None = None  # when a majority had staged the state
+        self._quorum_staged_at: float | None = None  # when a majority had staged the state
         self._outgoing: dict[str, _OutgoingState] = {}
         self._stages_by_peer: dict[str, set[bytes]] = {}
         self._rejected_at: dict[str, float] = {}
@@ -141,7 +142,7 @@ class RestoreCoordinator:
             raise ProposalRejected("no snapshot is staged under this ID")
         self._request = _RestoreRequest(stage, self._raft.term, on_resolved, on_appended, on_failed)
         self._last_progress_at = self._stage_activity_at = now()
-        self._majority_since = None
+        self._quorum_staged_at = None
         self._rejected_at.clear()
         self._node.wake()
 
@@ -188,14 +189,14 @@ class RestoreCoordinator:
         if not self._raft.is_leader or self._raft.term != request.term:
             self.abort("this node is no longer the leader")
         elif len(staged_voters) >= quorum and self._node.may_propose:
-            self._majority_since = current_time if self._majority_since is None else self._majority_since
+            self._quorum_staged_at = current_time if self._quorum_staged_at is None else self._quorum_staged_at
             has_stragglers = any(
                 peer in members
                 and outgoing.stage == request.stage
                 and outgoing.rounds_without_response <= SILENT_ROUNDS_MAX
                 for peer, outgoing in self._outgoing.items()
             )
-            if has_stragglers and current_time - self._majority_since < STRAGGLER_TIMEOUT_SECONDS:
+            if has_stragglers and current_time - self._quorum_staged_at < STRAGGLER_TIMEOUT_SECONDS:
                 return
             self._request = None
             _log.info(
@@ -253,7 +254,7 @@ class RestoreCoordinator:
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
         is_restoring = self._request is not None or bool(self._context.journal.restores)
-        stage = self._find_missing_stage(peer, progress) if is_restoring else None
+        stage = self._find_missing_stage_id(peer, progress) if is_restoring else None
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage != stage:
             self._stop_sending(peer)
@@ -267,9 +268,9 @@ class RestoreCoordinator:
             outgoing.snapshot.count_round()
         self._send_parts(peer, outgoing, round_number)
 
-    def _find_missing_stage(self, peer: str, progress: FollowerProgress) -> bytes | None:
+    def _find_missing_stage_id(self, peer: str, progress: FollowerProgress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._context.journal.base_index:
-            return None  # it is receiving a snapshot, which must precede the log entries
+            return None  # the peer is receiving a snapshot, which must precede the log entries
         if now() - self._rejected_at.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
         needed_stages = [stage for _, stage in self._context.journal.restores]
@@ -306,7 +307,7 @@ class RestoreCoordinator:
         if message.stage in self._stages_by_peer.get(peer, ()):
             # The peer has lost the staged state, so the restore entry is not in its log either.
             self._stages_by_peer[peer].discard(message.stage)
-            progress.restart(progress.acked + 1)
+            progress.restart(progress.match_index + 1)
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage == message.stage:
             outgoing.rounds_without_response = 0
@@ -381,7 +382,7 @@ class RestoreCoordinator:
         if error is not None:
             self._reject_stage(peer, part, incoming, error)
             return
-        incoming.stored += len(part.data)
+        incoming.stored_bytes += len(part.data)
         self._request_next_part(peer, part, incoming)
         if part.is_last:
             incoming.writer.finish(lambda failure: self._on_stage_finished(peer, part, incoming, failure))
@@ -406,7 +407,7 @@ class RestoreCoordinator:
 
     def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _IncomingState) -> None:
         """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
-        self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored, False, False, part.round))
+        self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored_bytes, False, False, part.round))
 
     def _send_response(self, peer: str, message: wire.StageAck) -> None:
         if message.term == self._raft.term:

@@ -36,7 +36,7 @@ from strongroom_storage.files import sync_directory
 _log = structlog.get_logger("strongroom.store")
 
 # Subdirectory of the store for the incoming snapshot, and for replaced files until they are deleted.
-DRAFT_DIRECTORY: Final = "new-snapshot"
+INCOMING_DIRECTORY: Final = "new-snapshot"
 _CHECKPOINT_DIRECTORY: Final = "checkpoint"
 _LIVE_DIRECTORY: Final = "live"
 _JOURNAL_DIRECTORY: Final = "journal"
@@ -50,12 +50,14 @@ class RaftFileJournal(FileJournal):
 
     def __init__(self, directory: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
         self._intent = directory.path / _INTENT_FILE
-        self._draft = directory.path / DRAFT_DIRECTORY
+        self._incoming_directory = directory.path / INCOMING_DIRECTORY
         super().__init__(directory.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
         """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
-        self.reset_by_rename(self._draft / _JOURNAL_DIRECTORY, self._draft / _OLD_JOURNAL, index)
+        self.reset_by_rename(
+            self._incoming_directory / _JOURNAL_DIRECTORY, self._incoming_directory / _OLD_JOURNAL, index
+        )
         self._intent.unlink()
         sync_directory(self._intent.parent)
 
@@ -87,7 +89,7 @@ def finish_installation(directory: StoreDirectory) -> None:
     intent = directory.path / _INTENT_FILE
     if intent.exists():
         _resume_installation(directory, intent)
-    shutil.rmtree(directory.path / DRAFT_DIRECTORY, ignore_errors=True)
+    shutil.rmtree(directory.path / INCOMING_DIRECTORY, ignore_errors=True)
 
 
 def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
@@ -115,11 +117,11 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
 
 def _rename_to_checkpoint(directory: Path, index: int) -> None:
     """Rename the received snapshot to a checkpoint, unless that is already done."""
-    draft, target = directory / DRAFT_DIRECTORY, directory / f"{CHECKPOINT_PREFIX}{index:020d}"
-    if (draft / _CHECKPOINT_DIRECTORY / DATA_FILE).exists():
+    incoming_directory, target = directory / INCOMING_DIRECTORY, directory / f"{CHECKPOINT_PREFIX}{index:020d}"
+    if (incoming_directory / _CHECKPOINT_DIRECTORY / DATA_FILE).exists():
         if target.exists():
-            target.rename(draft / _OLD_CHECKPOINT)
-        (draft / _CHECKPOINT_DIRECTORY).rename(target)
+            target.rename(incoming_directory / _OLD_CHECKPOINT)
+        (incoming_directory / _CHECKPOINT_DIRECTORY).rename(target)
         sync_directory(directory)
 
 
@@ -159,24 +161,24 @@ class FileSnapshotWriter:
         term: int,
         on_installed: Callable[[], None],
     ) -> None:
-        self.index, self.offset, self.stored = index, 0, 0
+        self.index, self.offset, self.stored_bytes = index, 0, 0
         self._term = term
         self._directory = directory
         self._backend = backend
         self._executor = executor
         self._on_installed = on_installed
         self._parser = SnapshotParser()
-        self._draft = directory / DRAFT_DIRECTORY
+        self._incoming_directory = directory / INCOMING_DIRECTORY
         self._store: LMDBBackend | None = None
         self.failure: BaseException | None = None
-        executor.submit(self._open_draft)
+        executor.submit(self._open_temporary_store)
 
     def write(self, data: bytes, on_stored: Callable[[], None]) -> None:
         """Queue the next chunk and call `on_stored` once it is processed."""
         self.offset += len(data)
 
         def report_stored(_future: asyncio.Future[None]) -> None:
-            self.stored += len(data)
+            self.stored_bytes += len(data)
             on_stored()
 
         asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(report_stored)
@@ -193,7 +195,7 @@ class FileSnapshotWriter:
         """
         write_intent(self._directory / _INTENT_FILE, self.index)
         _rename_to_checkpoint(self._directory, self.index)
-        old_file = self._backend.replace_with(self._draft / _LIVE_DIRECTORY / DATA_FILE)
+        old_file = self._backend.replace_with(self._incoming_directory / _LIVE_DIRECTORY / DATA_FILE)
         self._executor.submit(old_file.unlink, missing_ok=True)  # slow for a large file
         self._on_installed()
 
@@ -203,15 +205,15 @@ class FileSnapshotWriter:
 
     def close(self) -> None:
         """Discard the snapshot."""
-        self._executor.submit(self._discard_draft)
+        self._executor.submit(self._discard_temporary_store)
 
     # Run on the background thread
 
-    def _open_draft(self) -> None:
+    def _open_temporary_store(self) -> None:
         try:
-            shutil.rmtree(self._draft, ignore_errors=True)
-            (self._draft / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700, parents=True)
-            self._store = LMDBBackend(self._draft / _CHECKPOINT_DIRECTORY)
+            shutil.rmtree(self._incoming_directory, ignore_errors=True)
+            (self._incoming_directory / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700, parents=True)
+            self._store = LMDBBackend(self._incoming_directory / _CHECKPOINT_DIRECTORY)
         except (OSError, StorageError) as error:
             self.failure = error
 
@@ -249,7 +251,7 @@ class FileSnapshotWriter:
     def _prepare_files(self) -> None:
         """Create all files in advance, so that the installation only has to rename them."""
         checkpoint, live, journal = (
-            self._draft / name for name in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY, _JOURNAL_DIRECTORY)
+            self._incoming_directory / name for name in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY, _JOURNAL_DIRECTORY)
         )
         (checkpoint / "lock.mdb").unlink(missing_ok=True)
         live.mkdir(mode=0o700)
@@ -257,17 +259,17 @@ class FileSnapshotWriter:
         empty_journal = FileJournal(journal)
         empty_journal.reset(self.index)
         empty_journal.close()
-        for directory in (checkpoint, live, journal, self._draft):
+        for directory in (checkpoint, live, journal, self._incoming_directory):
             sync_directory(directory)
 
-    def _discard_draft(self) -> None:
+    def _discard_temporary_store(self) -> None:
         if self._store is not None:
             self._store.close()
             self._store = None
-        shutil.rmtree(self._draft, ignore_errors=True)
+        shutil.rmtree(self._incoming_directory, ignore_errors=True)
 
     def _delete_replaced_files(self) -> None:
-        shutil.rmtree(self._draft, ignore_errors=True)
+        shutil.rmtree(self._incoming_directory, ignore_errors=True)
         for index, path in list_checkpoints(self._directory).items():
             if index < self.index:
                 shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint

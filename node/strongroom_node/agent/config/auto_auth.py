@@ -13,14 +13,14 @@ from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
 
-def decode_auto_auth(block: Block, report: NoticeCollector, environ: Mapping[str, str]) -> AutoAuthConfig:
+def decode_auto_auth(block: Block, collector: NoticeCollector, environ: Mapping[str, str]) -> AutoAuthConfig:
     """Decode the `auto_auth` block. Raises HCLError."""
-    fields = decode_fields(AutoAuthConfig, block.body, report, ("method", "sink", "sinks"))
+    fields = decode_fields(AutoAuthConfig, block.body, collector, ("method", "sink", "sinks"))
     method_block = find_block(block.body, "method", labels=1)
     if method_block is None:
         raise HCLError(block.position, 'auto_auth requires a "method" block')
-    method = _decode_method(method_block, report)
-    sinks = tuple(_decode_sink(sink, report, environ) for sink in _list_sinks(block.body))
+    method = _decode_method(method_block, collector)
+    sinks = tuple(_decode_sink(sink, collector, environ) for sink in _list_sinks(block.body))
     if method.wrap_ttl and len(sinks) != 1:
         raise HCLError(method_block.position, "a method with wrap_ttl requires exactly one sink")
     if method.wrap_ttl and sinks[0].wrap_ttl:
@@ -36,8 +36,8 @@ def _list_sinks(body: ObjectValue) -> list[Block]:
     return sinks
 
 
-def _decode_method(block: Block, report: NoticeCollector) -> MethodConfig:
-    fields = decode_fields(MethodConfig, block.body, report, ("config",))
+def _decode_method(block: Block, collector: NoticeCollector) -> MethodConfig:
+    fields = decode_fields(MethodConfig, block.body, collector, ("config",))
     method_type = read_type(block, fields, "method")
     if method_type not in METHODS:
         raise HCLError(block.position, explain_unsupported(method_type))
@@ -48,8 +48,8 @@ def _decode_method(block: Block, report: NoticeCollector) -> MethodConfig:
         mount_path=method.mount_path.strip("/") or f"auth/{method_type}",
         min_backoff=method.min_backoff or MethodConfig().min_backoff,
         max_backoff=method.max_backoff or MethodConfig().max_backoff,
-        settings=_decode_method_settings(method_type, block, report),
-        location=report.locate(block.position),
+        settings=_decode_method_settings(method_type, block, collector),
+        location=collector.locate(block.position),
     )
     if method.min_backoff > method.max_backoff:
         raise HCLError(block.position, "min_backoff cannot be greater than max_backoff")
@@ -58,15 +58,15 @@ def _decode_method(block: Block, report: NoticeCollector) -> MethodConfig:
     return method
 
 
-def _decode_method_settings(method_type: str, block: Block, report: NoticeCollector) -> dict[str, Any]:
+def _decode_method_settings(method_type: str, block: Block, collector: NoticeCollector) -> dict[str, Any]:
     method_settings = METHODS[method_type]
     readers = {name: (name, setting.read) for name, setting in method_settings.items()}
     settings = {name: setting.default for name, setting in method_settings.items()}
     for config in list_blocks(block.body, "config"):
-        settings |= decode_block(readers, config.body, report)
+        settings |= decode_block(readers, config.body, collector)
     for name, setting in method_settings.items():
         if setting.description is None and settings[name]:
-            report.warn(f"{name} has no effect in this version", block.position)
+            collector.warn(f"{name} has no effect in this version", block.position)
         if setting.is_required and not settings[name]:
             raise HCLError(block.position, f'auth method "{method_type}" requires "{name}" in its config block')
     if method_type == "aws" and settings["type"] != "iam":
@@ -76,18 +76,18 @@ def _decode_method_settings(method_type: str, block: Block, report: NoticeCollec
     return settings
 
 
-def _decode_sink(block: Block, report: NoticeCollector, environ: Mapping[str, str]) -> SinkConfig:
-    fields = decode_fields(SinkConfig, block.body, report, ("config",))
+def _decode_sink(block: Block, collector: NoticeCollector, environ: Mapping[str, str]) -> SinkConfig:
+    fields = decode_fields(SinkConfig, block.body, collector, ("config",))
     fields["type"] = read_type(block, fields, "sink")
     file_fields: dict[str, Any] = {}
     for config in list_blocks(block.body, "config"):
-        file_fields |= decode_fields(SinkFile, config.body, report)
-        warn_about_file_mode(config.body, "mode", report)
-    sink = SinkConfig(**fields, file=SinkFile(**file_fields), location=report.locate(block.position))
+        file_fields |= decode_fields(SinkFile, config.body, collector)
+        warn_about_file_mode(config.body, "mode", collector)
+    sink = SinkConfig(**fields, file=SinkFile(**file_fields), location=collector.locate(block.position))
     if sink.aad_env_var:
         sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))
         if not sink.aad:
-            report.warn(f"aad_env_var names {sink.aad_env_var}, which is not set", block.position)
+            collector.warn(f"aad_env_var names {sink.aad_env_var}, which is not set", block.position)
     checks = (
         (sink.type == "file", f'unknown sink type "{sink.type}"; use "file"'),
         (sink.file.path, 'a file sink requires "path" in its config block'),

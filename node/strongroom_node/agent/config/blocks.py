@@ -33,21 +33,21 @@ def find_block(parent: ObjectValue, name: str, labels: int = 0) -> Block | None:
 
 
 def decode_fields(
-    config_type: type[Any], body: ObjectValue, report: NoticeCollector, nested_blocks: Collection[str] = ()
+    config_type: type[Any], body: ObjectValue, collector: NoticeCollector, nested_blocks: Collection[str] = ()
 ) -> dict[str, Any]:
     """Decode the settings that the dataclass `config_type` declares. An unknown key causes a warning."""
-    return decode_block(collect_readers(config_type), body, report, nested_blocks)
+    return decode_block(collect_readers(config_type), body, collector, nested_blocks)
 
 
 def decode_strictly(
-    readers: Readers, body: ObjectValue, report: NoticeCollector, nested_blocks: Collection[str] = ()
+    readers: Readers, body: ObjectValue, collector: NoticeCollector, nested_blocks: Collection[str] = ()
 ) -> dict[str, Any]:
     """Decode a block in which Vault rejects unknown keys. Raises HCLError."""
     valid_keys = {*readers, *nested_blocks}
     for item in body.items:
         if item.name.lower() not in valid_keys:
             raise HCLError(item.position, f'unknown field "{item.name}"', suggest_name(item, valid_keys))
-    return decode_block(readers, body, report, nested_blocks)
+    return decode_block(readers, body, collector, nested_blocks)
 
 
 def read_type(block: Block, fields: dict[str, Any], name: str) -> str:

@@ -40,46 +40,46 @@ _CHOICES: Final = {
 }
 
 
-def decode_vault(block: Block, report: NoticeCollector) -> VaultConfig:
+def decode_vault(block: Block, collector: NoticeCollector) -> VaultConfig:
     """Decode the `vault` block. `num_retries` is 0 for the default and -1 for none. Raises HCLError."""
-    fields = decode_fields(VaultConfig, block.body, report, ("retry",))
+    fields = decode_fields(VaultConfig, block.body, collector, ("retry",))
     retry = find_block(block.body, "retry")
-    retries = 0 if retry is None else decode_block(build_readers(_RETRY), retry.body, report).get("num_retries", 0)
+    retries = 0 if retry is None else decode_block(build_readers(_RETRY), retry.body, collector).get("num_retries", 0)
     return VaultConfig(**fields, retries_max=max(retries or RETRIES_DEFAULT, 0))
 
 
-def decode_agent_listener(block: Block, report: NoticeCollector) -> AgentListener:
+def decode_agent_listener(block: Block, collector: NoticeCollector) -> AgentListener:
     """Decode a `listener` block. Raises HCLError."""
     fields: dict[str, Any] = {}
     for name in _API_BLOCKS:
         for api in list_blocks(block.body, name):
-            fields |= decode_block(build_readers(_API), api.body, report)
-    config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), report)
+            fields |= decode_block(build_readers(_API), api.body, collector)
+    config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), collector)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is supported only in a server listener; use tls_cert_file")
     for item in block.body.items:
         if item.name.lower().startswith(_SERVER_LISTENER_SETTINGS):
-            report.warn(f"{item.name} has an effect only in a server's listener", item.position)
+            collector.warn(f"{item.name} has an effect only in a server's listener", item.position)
     return AgentListener(config, **fields)
 
 
-def decode_api_proxy(block: Block, report: NoticeCollector) -> APIProxyConfig:
+def decode_api_proxy(block: Block, collector: NoticeCollector) -> APIProxyConfig:
     """Decode the `api_proxy` block. Raises HCLError."""
-    fields = decode_fields(APIProxyConfig, block.body, report)
+    fields = decode_fields(APIProxyConfig, block.body, collector)
     _check_choices(fields, block)
     return APIProxyConfig(**fields)
 
 
-def decode_cache(block: Block, report: NoticeCollector) -> CacheConfig:
+def decode_cache(block: Block, collector: NoticeCollector) -> CacheConfig:
     """Decode the `cache` block. Raises HCLError."""
-    fields = decode_fields(CacheConfig, block.body, report, ("persist",))
+    fields = decode_fields(CacheConfig, block.body, collector, ("persist",))
     _check_choices(fields, block)
     persist = find_block(block.body, "persist", labels=1)
-    return CacheConfig(**fields, persist=None if persist is None else _decode_persist(persist, report))
+    return CacheConfig(**fields, persist=None if persist is None else _decode_persist(persist, collector))
 
 
-def _decode_persist(block: Block, report: NoticeCollector) -> PersistConfig:
-    fields = decode_fields(PersistConfig, block.body, report)
+def _decode_persist(block: Block, collector: NoticeCollector) -> PersistConfig:
+    fields = decode_fields(PersistConfig, block.body, collector)
     fields["type"] = read_type(block, fields, "persist")
     if fields["type"] != "kubernetes":
         raise HCLError(block.position, f'unknown persist type "{fields["type"]}"; use "kubernetes"')

@@ -72,56 +72,58 @@ class _Merger:
             "api_proxy": connections.decode_api_proxy,
             "template_config": templates.decode_template_settings,
             "exec": templates.decode_exec,
-            "telemetry": lambda block, report: decode_telemetry(block.body, report),
+            "telemetry": lambda block, collector: decode_telemetry(block.body, collector),
         }
 
     def add_source(self, source: ConfigSource) -> None:
-        report = NoticeCollector(source.name)
+        collector = NoticeCollector(source.name)
         ignored = _IGNORED_SETTINGS | _AGENT_ONLY_BLOCKS if self._program == "proxy" else _IGNORED_SETTINGS
         for item in source.tree.items:
             if item.name.lower() in ignored:
-                report.warn(f"{item.name} has no effect in the {self._program}", item.position)
+                collector.warn(f"{item.name} has no effect in the {self._program}", item.position)
         tree = drop_items(source.tree, ignored)
-        with self._collect_errors(report):
-            self._fields |= decode_fields(AgentConfig, tree, report, (*self._single_block_decoders, *_REPEATED_BLOCKS))
+        with self._collect_errors(collector):
+            self._fields |= decode_fields(
+                AgentConfig, tree, collector, (*self._single_block_decoders, *_REPEATED_BLOCKS)
+            )
         for name in self._single_block_decoders:
-            with self._collect_errors(report):
-                self._add_single(name, tree, report)
+            with self._collect_errors(collector):
+                self._add_single(name, tree, collector)
         for name in _REPEATED_BLOCKS:
-            with self._collect_errors(report):
-                self._add_repeated(name, tree, report)
-        self._notices += report.notices
+            with self._collect_errors(collector):
+                self._add_repeated(name, tree, collector)
+        self._notices += collector.notices
 
-    def _add_single(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
+    def _add_single(self, name: str, tree: ObjectValue, collector: NoticeCollector) -> None:
         block = find_block(tree, name)
         if block is None:
             return
-        value = self._single_block_decoders[name](block, report)
+        value = self._single_block_decoders[name](block, collector)
         if name in self._fields and self._fields[name] != value:
-            report.warn(f"{name} overrides the entire block defined at {self._locations[name]}", block.position)
+            collector.warn(f"{name} overrides the entire block defined at {self._locations[name]}", block.position)
         self._fields[name] = value
-        self._locations[name] = report.locate(block.position)
+        self._locations[name] = collector.locate(block.position)
         if name == "api_proxy":
             self._api_proxy_names = {item.name.lower() for item in block.body.items}
 
-    def _add_repeated(self, name: str, tree: ObjectValue, report: NoticeCollector) -> None:
+    def _add_repeated(self, name: str, tree: ObjectValue, collector: NoticeCollector) -> None:
         field_name, labels, decode_block = _REPEATED_BLOCKS[name]
         for block in list_blocks(tree, name, labels):
-            self._locations.setdefault(name, report.locate(block.position))
-            with self._collect_errors(report):
-                self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, report))
+            self._locations.setdefault(name, collector.locate(block.position))
+            with self._collect_errors(collector):
+                self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, collector))
 
     @contextmanager
-    def _collect_errors(self, report: NoticeCollector) -> Iterator[None]:
+    def _collect_errors(self, collector: NoticeCollector) -> Iterator[None]:
         try:
             yield
         except HCLError as error:
-            self.errors.append(str(report.build_error(error)))
+            self.errors.append(str(collector.build_error(error)))
 
     def finish(self) -> LoadedConfig:
         self._apply_environment()
         config = self._move_cache_settings(AgentConfig(program=self._program, **self._fields))
-        # After a block failed to decode, the rules would wrongly report it as missing.
+        # After a block failed to decode, the rules would wrongly flag the block as missing.
         errors = self.errors or find_errors(config, self._locations)
         return LoadedConfig(config, tuple(self._notices), tuple(errors))
 

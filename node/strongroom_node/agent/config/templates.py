@@ -23,7 +23,7 @@ _TEMPLATE: Final = {
     "command": ("command", agent_values.read_command),
     "command_timeout": ("timeout", values.read_duration),
 }
-_FILE_ONLY: Final = frozenset(
+_FILE_TEMPLATE_SETTINGS: Final = frozenset(
     {
         "backup", "command", "command_timeout", "create_dest_dirs", "destination", "exec", "gid", "group", "perms",
         "sandbox_path", "uid", "user", "wait",
@@ -38,38 +38,38 @@ _WAIT: Final = {
 }
 _WAIT_MAX_FACTOR: Final = 4
 """Without `max`, consul-template waits for up to four times `min`."""
-_COMMAND_IGNORED: Final = ("enabled", "kill_signal", "kill_timeout", "reload_signal")
+_IGNORED_COMMAND_SETTINGS: Final = ("enabled", "kill_signal", "kill_timeout", "reload_signal")
 """consul-template's settings for a supervised process, which its schema also allows for a template's command."""
 
 
-def decode_template(block: Block, report: NoticeCollector) -> TemplateConfig:
+def decode_template(block: Block, collector: NoticeCollector) -> TemplateConfig:
     """Decode a `template` block. Raises HCLError."""
-    fields = decode_strictly(_TEMPLATE, block.body, report, ("exec", "wait"))
-    agent_values.warn_about_file_mode(block.body, "perms", report)
+    fields = decode_strictly(_TEMPLATE, block.body, collector, ("exec", "wait"))
+    agent_values.warn_about_file_mode(block.body, "perms", collector)
     command = CommandConfig(**{name: fields.pop(name) for name in ("command", "timeout") if name in fields})
     for exec_block in list_blocks(block.body, "exec"):
-        command = _decode_command(exec_block, command, report)
-    template = _build_template(block, fields, report, "template")
+        command = _decode_command(exec_block, command, collector)
+    template = _build_template(block, fields, collector, "template")
     if not template.destination:
         raise HCLError(block.position, 'template requires a "destination"')
-    return replace(template, wait=_decode_wait(block.body, report), command=command if command.command else None)
+    return replace(template, wait=_decode_wait(block.body, collector), command=command if command.command else None)
 
 
-def decode_env_template(block: Block, report: NoticeCollector) -> TemplateConfig:
+def decode_env_template(block: Block, collector: NoticeCollector) -> TemplateConfig:
     """Decode an `env_template` block. Raises HCLError."""
     if len(block.labels) != 1 or not block.labels[0] or any(char in block.labels[0] for char in "=\0"):
         raise HCLError(
             block.position, 'env_template requires exactly one variable name, as in env_template "DB_PASSWORD" { }'
         )
     for item in block.body.items:
-        if item.name.lower() in _FILE_ONLY:
+        if item.name.lower() in _FILE_TEMPLATE_SETTINGS:
             raise HCLError(item.position, f'"{item.name}" is not allowed in env_template')
-    fields = decode_strictly(_TEMPLATE, block.body, report)
-    return _build_template(block, {**fields, "variable": block.labels[0]}, report, "env_template")
+    fields = decode_strictly(_TEMPLATE, block.body, collector)
+    return _build_template(block, {**fields, "variable": block.labels[0]}, collector, "env_template")
 
 
-def _build_template(block: Block, fields: dict[str, Any], report: NoticeCollector, name: str) -> TemplateConfig:
-    template = TemplateConfig(**fields, location=report.locate(block.position))
+def _build_template(block: Block, fields: dict[str, Any], collector: NoticeCollector, name: str) -> TemplateConfig:
+    template = TemplateConfig(**fields, location=collector.locate(block.position))
     if template.source and template.contents:
         raise HCLError(block.position, f'{name} cannot have both "source" and "contents"')
     if template.source:
@@ -80,20 +80,20 @@ def _build_template(block: Block, fields: dict[str, Any], report: NoticeCollecto
     position = block.position if literal is None else literal.position
     is_heredoc = isinstance(literal, Literal) and literal.kind is Kind.HEREDOC
     first_line = Position(position.line + 1, 1) if is_heredoc else position
-    return replace(template, contents_location=report.locate(first_line), is_heredoc=is_heredoc)
+    return replace(template, contents_location=collector.locate(first_line), is_heredoc=is_heredoc)
 
 
-def _decode_command(block: Block, base: CommandConfig, report: NoticeCollector) -> CommandConfig:
-    fields = decode_strictly(collect_readers(CommandConfig), block.body, report, ("env", *_COMMAND_IGNORED))
+def _decode_command(block: Block, base: CommandConfig, collector: NoticeCollector) -> CommandConfig:
+    fields = decode_strictly(collect_readers(CommandConfig), block.body, collector, ("env", *_IGNORED_COMMAND_SETTINGS))
     for item in block.body.items:
-        if item.name.lower() in _COMMAND_IGNORED:
-            report.warn(f"{item.name} has no effect on a template's command", item.position)
+        if item.name.lower() in _IGNORED_COMMAND_SETTINGS:
+            collector.warn(f"{item.name} has no effect on a template's command", item.position)
     for env in list_blocks(block.body, "env"):
-        fields["env"] = CommandEnvironment(**decode_strictly(collect_readers(CommandEnvironment), env.body, report))
+        fields["env"] = CommandEnvironment(**decode_strictly(collect_readers(CommandEnvironment), env.body, collector))
     return replace(base, **fields)
 
 
-def _decode_wait(body: ObjectValue, report: NoticeCollector) -> Wait | None:
+def _decode_wait(body: ObjectValue, collector: NoticeCollector) -> Wait | None:
     """Decode `wait { min max }` or `wait = "min:max"`."""
     value = body.find("wait")
     if value is None:
@@ -104,7 +104,7 @@ def _decode_wait(body: ObjectValue, report: NoticeCollector) -> Wait | None:
             fields[name] = values.read_duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
     else:
         for block in list_blocks(body, "wait"):
-            fields = decode_strictly(build_readers(_WAIT), block.body, report)
+            fields = decode_strictly(build_readers(_WAIT), block.body, collector)
     if not fields.get("enabled", True) or not fields.get("min"):
         return None
     wait = Wait(fields["min"], fields.get("max") or fields["min"] * _WAIT_MAX_FACTOR)
@@ -113,9 +113,9 @@ def _decode_wait(body: ObjectValue, report: NoticeCollector) -> Wait | None:
     return wait
 
 
-def decode_template_settings(block: Block, report: NoticeCollector) -> TemplateSettings:
+def decode_template_settings(block: Block, collector: NoticeCollector) -> TemplateSettings:
     """Decode the `template_config` block. As in Vault, an interval of 0 selects the default. Raises HCLError."""
-    fields = decode_fields(TemplateSettings, block.body, report)
+    fields = decode_fields(TemplateSettings, block.body, collector)
     if not fields.get("static_secret_render_interval"):
         fields.pop("static_secret_render_interval", None)
     if fields.get("max_connections_per_host", 0) < 0:
@@ -123,9 +123,9 @@ def decode_template_settings(block: Block, report: NoticeCollector) -> TemplateS
     return TemplateSettings(**fields)
 
 
-def decode_exec(block: Block, report: NoticeCollector) -> ExecConfig:
+def decode_exec(block: Block, collector: NoticeCollector) -> ExecConfig:
     """Decode the top-level `exec` block. Raises HCLError."""
-    config = ExecConfig(**decode_strictly(collect_readers(ExecConfig), block.body, report))
+    config = ExecConfig(**decode_strictly(collect_readers(ExecConfig), block.body, collector))
     if not config.command:
         raise HCLError(block.position, 'exec requires a non-empty "command"')
     if config.restart_on_secret_changes not in ("", "always", "never"):

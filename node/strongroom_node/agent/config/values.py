@@ -45,7 +45,7 @@ def read_file_mode(name: str, value: Value) -> int:
     return mode
 
 
-def warn_about_file_mode(body: ObjectValue, name: str, report: NoticeCollector) -> None:
+def warn_about_file_mode(body: ObjectValue, name: str, collector: NoticeCollector) -> None:
     """Warn if a mode was read as decimal although its author may have meant octal."""
     for item in body.items:
         value = item.value
@@ -55,11 +55,15 @@ def warn_about_file_mode(body: ObjectValue, name: str, report: NoticeCollector) 
         if mode != octal and (_is_plausible_mode(octal) or not _is_plausible_mode(mode)):
             text = f"{name} = {value.text} is parsed as decimal, which results in mode {mode:04o}"
             hint = f'write "{mode:04o}" or "{octal:04o}"'
-            report.notices.append(ConfigNotice(text, report.locate(item.position), hint))
+            collector.notices.append(ConfigNotice(text, collector.locate(item.position), hint))
 
 
 def _is_plausible_mode(mode: int) -> bool:
-    """Return whether the owner can read, rights never grow from owner to group to others, and writers can read."""
+    """Return whether a mode looks intended.
+
+    The owner can read, the group's permissions are a subset of the owner's, others' are a subset of the group's, and
+    write permission comes with read permission.
+    """
     owner, group, other = classes = (mode >> 6, mode >> 3 & 7, mode & 7)
     return 4 <= owner <= 7 and not (group & ~owner or other & ~group) and all(bits & 6 != 2 for bits in classes)
 
@@ -76,7 +80,7 @@ def read_fraction(name: str, value: Value) -> float:
 
 
 def read_arguments(name: str, value: Value) -> tuple[str, ...]:
-    """Read a program and its arguments. A string is a list of one."""
+    """Read a program and its arguments. A single string is treated as a one-element list."""
     words = values.read_strings(name, value) if isinstance(value, ListValue) else (values.read_string(name, value),)
     if any("\0" in word for word in words):
         raise HCLError(value.position, f"{name} must not contain a NUL character")

@@ -97,7 +97,9 @@ class APIProxy:
             return await self._send(request.with_header(TOKEN_HEADER, token), cleanup, token)
         return response
 
-    async def _send(self, request: ProxyRequest, cleanup: AsyncExitStack, auto_token: str) -> Response | ResponseStream:
+    async def _send(
+        self, request: ProxyRequest, cleanup: AsyncExitStack, auto_auth_token: str
+    ) -> Response | ResponseStream:
         if (request.method, request.path) in _STREAMED_ROUTES:
             return await cleanup.enter_async_context(self._upstream.open_stream(request))
         is_websocket = request.get_header("Upgrade").lower() == "websocket" and _SUBSCRIBE_INFIX in request.path
@@ -115,7 +117,7 @@ class APIProxy:
             response = await self._cache.send(request, self._upstream.send)
         if self._renewer is None:
             return response
-        return redact_tokens(request, response, {auto_token, self._renewer.token} - {""})
+        return redact_tokens(request, response, {auto_auth_token, self._renewer.token} - {""})
 
     def _report_failure(self, request: ProxyRequest, error: ClientError) -> Response:
         self._metrics.increment("proxy.error")

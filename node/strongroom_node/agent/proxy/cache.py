@@ -25,7 +25,7 @@ class ResponseCache:
         """Return a cached response, or else the result of `send`.
 
         A request waits for an identical one in flight, and shares its response only if that was cached. Two requests
-        for a random value or a signature therefore still get one each.
+        for a random value or a signature therefore get separate responses.
         """
         if request.has_inline_auth:  # only the server can verify the login, and there is no token to watch
             return await self._forward(request, send)
@@ -33,7 +33,7 @@ class ResponseCache:
             return await self._forward(request, send)
         key = request.compute_key()
         if self._leases is not None:
-            await self._leases.check_creator(key)
+            await self._leases.check_creator_token(key)
         if (finished := self._in_flight.get(key)) is not None:
             await finished.wait()
             return self._look_up(key, request) or await self._fetch(key, request, send)

@@ -1,7 +1,7 @@
 """The file of the persistent cache: a header, the key, a nonce, and the contents encrypted with AES-256-GCM. No I/O.
 
-As in Vault, the file holds its own key, so it hides nothing from a reader who also has the service account token. That
-token is the additional authenticated data: another pod cannot resume from the file by accident.
+As in Vault, the file holds its own key, so anyone who also has the service account token can decrypt it. That
+token is the additional authenticated data, so another pod cannot restore the file by accident.
 """
 
 import secrets
@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from strongroom_node.agent.proxy.lease_record import LeaseRecord
 
 FILE_BYTES_MAX: Final = 64 << 20
-"""The file's size limit: four times the lease cache's, which counts neither record metadata nor template leases."""
+"""The file's size limit: four times `lease_cache.BYTES_MAX`, which excludes record metadata and template leases."""
 
 _HEADER: Final = b"strongroom cache 1\n"
 _KEY_BYTES: Final = 32
@@ -44,20 +44,20 @@ class CacheContents:
     template_leases: dict[str, TemplateLease] = field(default_factory=dict)
 
 
-def encrypt_contents(contents: CacheContents, account_token: bytes) -> bytes:
+def encrypt_contents(contents: CacheContents, service_account_token: bytes) -> bytes:
     """Return the bytes of a cache file, with a new key."""
     key, nonce = secrets.token_bytes(_KEY_BYTES), secrets.token_bytes(_NONCE_BYTES)
-    return _HEADER + key + nonce + AESGCM(key).encrypt(nonce, msgspec.msgpack.encode(contents), account_token)
+    return _HEADER + key + nonce + AESGCM(key).encrypt(nonce, msgspec.msgpack.encode(contents), service_account_token)
 
 
-def decrypt_contents(file: bytes, account_token: bytes) -> CacheContents:
+def decrypt_contents(file: bytes, service_account_token: bytes) -> CacheContents:
     """Parse the bytes of a cache file. Raises CacheFileInvalid."""
     if not file.startswith(_HEADER) or len(file) > FILE_BYTES_MAX:
         raise CacheFileInvalid("unsupported cache file format or version")
     nonce_offset = len(_HEADER) + _KEY_BYTES
     key, nonce = file[len(_HEADER) : nonce_offset], file[nonce_offset : nonce_offset + _NONCE_BYTES]
     try:
-        plaintext = AESGCM(key).decrypt(nonce, file[nonce_offset + _NONCE_BYTES :], account_token)
+        plaintext = AESGCM(key).decrypt(nonce, file[nonce_offset + _NONCE_BYTES :], service_account_token)
         return msgspec.msgpack.decode(plaintext, type=CacheContents)
     except (InvalidTag, ValueError, msgspec.DecodeError):
         raise CacheFileInvalid("the file is corrupt, or was written with a different service account token") from None

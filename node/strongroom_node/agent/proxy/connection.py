@@ -124,7 +124,7 @@ class ClientConnection:
         await self._send(head, *([h11.Data(data=response.body)] if has_body else []), h11.EndOfMessage())
 
     async def _send_stream(self, stream: ResponseStream) -> None:
-        """Relay a response as it arrives, and stop when the client disconnects, so that the server frees its slot."""
+        """Relay a response as it arrives. Stop when the client disconnects, so that the server can close the stream."""
         is_upgrade = stream.status == 101
         await self._send(
             self._build_head(stream.status, stream.header_pairs, [_UPGRADE_HEADER if is_upgrade else _CLOSE_HEADER])

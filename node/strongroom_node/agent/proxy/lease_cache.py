@@ -16,7 +16,7 @@ from strongroom_client.session import Session
 from strongroom_node.agent.proxy.eviction import Eviction
 from strongroom_node.agent.proxy.jobs import JobGroup
 from strongroom_node.agent.proxy.lease_record import LeaseRecord, build_record
-from strongroom_node.agent.proxy.messages import NAMESPACE_HEADER, ProxyRequest, build_response, mark_hit
+from strongroom_node.agent.proxy.messages import NAMESPACE_HEADER, ProxyRequest, add_cache_hit_headers, build_response
 from strongroom_node.agent.proxy.watchers import TokenWatchers, log_retry
 
 ENTRIES_MAX: Final = 4096
@@ -91,7 +91,7 @@ class LeaseCache:
         if previous not in ("", token):
             self.evict(Eviction("token", previous))
 
-    async def check_creator(self, key: str) -> None:
+    async def check_creator_token(self, key: str) -> None:
         """Look up the token that created a cached orphan token, to detect that the creator expired or was revoked."""
         record = entry.record if (entry := self._entries.get(key)) else None
         if record is not None and record.creator and not record.owner:
@@ -105,7 +105,9 @@ class LeaseCache:
         if self._clock.monotonic() >= entry.renewer.lifetime.expires_at:
             self._remove([record])
             return None
-        return mark_hit(build_response(200, record.headers, record.body), self._clock.time() - record.cached_at)
+        return add_cache_hit_headers(
+            build_response(200, record.headers, record.body), self._clock.time() - record.cached_at
+        )
 
     async def fetch(self, key: str, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
         """Forward a request, and cache the response if it issues a renewable token or lease."""
@@ -123,7 +125,7 @@ class LeaseCache:
             record.matches(eviction) or eviction.value == record.owner != "" for eviction in evictions
         ):
             if any(eviction.value == record.creator != "" for eviction in evictions):
-                record.withdraw()
+                record.stop_serving()
             self._add(record)
         return response
 
@@ -135,7 +137,7 @@ class LeaseCache:
         if eviction.kind == "token" and eviction.value:
             for record in self.list_records():
                 if record.creator == eviction.value:
-                    record.withdraw()
+                    record.stop_serving()
                 if record.owner == eviction.value and record.token and eviction.orphan_children:
                     record.owner = ""
                 elif record.owner == eviction.value:

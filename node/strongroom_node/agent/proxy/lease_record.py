@@ -1,4 +1,4 @@
-"""A cached login or leased secret, and the rules for which responses become one. No I/O."""
+"""A cached login or leased secret, and the rules for which responses are cached. No I/O."""
 
 import re
 from dataclasses import dataclass
@@ -36,7 +36,7 @@ class LeaseRecord:
     creator: str = ""
     """The token that created `token`. The response is served only while the creator is valid, even for an orphan."""
 
-    def withdraw(self) -> None:
+    def stop_serving(self) -> None:
         """Change the cache key to one that no request matches: the token is still renewed, but no longer served."""
         self.key, self.creator = f"withdrawn/{self.key}/{self.token}", ""
 
@@ -86,7 +86,7 @@ def build_record(key: str, request: ProxyRequest, response: Response, unix_time:
         return record if envelope.renewable and record.ttl_seconds > 0 and record.owner else None
     auth = envelope.auth or {}
     ttl = auth.get("lease_duration")
-    # Each renewal would spend one of a limited token's uses.
+    # A token with `num_uses` is not cached, because each renewal would consume one use.
     if (
         not auth.get("client_token")
         or auth.get("renewable") is not True

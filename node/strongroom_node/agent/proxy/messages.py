@@ -131,7 +131,7 @@ def set_headers(response: Response, headers: dict[str, str]) -> Response:
     return build_response(response.status, [*other_headers, *headers.items()], response.body)
 
 
-def mark_hit(response: Response, age_seconds: float) -> Response:
+def add_cache_hit_headers(response: Response, age_seconds: float) -> Response:
     """Return a cached response with the headers of a cache hit. The listener adds a current `Date`."""
     pairs = [pair for pair in response.header_pairs if pair[0].lower() != "date"]
     headers = {"X-Cache": "HIT", "Age": str(max(int(age_seconds), 0))}

@@ -55,12 +55,12 @@ class PersistentCache:
         self._is_write_enabled = True
         self._is_failing = False
         try:
-            self._account_token = Path(config.service_account_token_file).read_bytes().strip()
+            self._service_account_token = Path(config.service_account_token_file).read_bytes().strip()
         except OSError as error:
             raise AgentFailed(f"persist: cannot read service_account_token_file: {describe_error(error)}") from None
         self._contents = self._import_file()
         self._login = _decode_envelope(self._contents.login)
-        self._unclaimed_lease_keys = set(self._contents.template_leases)
+        self._unused_restored_keys = set(self._contents.template_leases)
         """The restored leases that no template has requested yet."""
         if auth is not None:
             auth.renewer.subscribe(self._handle_login)
@@ -83,7 +83,7 @@ class PersistentCache:
             return
         self._contents.records = [] if self._leases is None else self._leases.list_records()
         try:
-            replace_file(self._path, encrypt_contents(self._contents, self._account_token), _FILE_OPTIONS)
+            replace_file(self._path, encrypt_contents(self._contents, self._service_account_token), _FILE_OPTIONS)
         except OSError as error:
             if not self._is_failing:
                 _log.error("cannot write the persistent cache", error=describe_error(error))
@@ -98,11 +98,11 @@ class PersistentCache:
 
     def get_restored_template_lease(self, key: str) -> TemplateLease | None:
         """Return a restored lease, until `save_lease` is called for its key."""
-        return self._contents.template_leases.get(key) if key in self._unclaimed_lease_keys else None
+        return self._contents.template_leases.get(key) if key in self._unused_restored_keys else None
 
     def save_lease(self, key: str, lease: TemplateLease | None, token: str) -> None:
         """Record the current lease of a template's dependency, or that it has none."""
-        self._unclaimed_lease_keys.discard(key)
+        self._unused_restored_keys.discard(key)
         if self._contents.template_leases.pop(key, None) is not None or lease is not None:
             self._changed.set()
         if lease is not None and token == _get_token(self._login):
@@ -112,7 +112,7 @@ class PersistentCache:
         remove_temporary_files(self._path)
         try:
             with self._path.open("rb") as file:
-                contents = decrypt_contents(file.read(FILE_BYTES_MAX + 1), self._account_token)
+                contents = decrypt_contents(file.read(FILE_BYTES_MAX + 1), self._service_account_token)
             if not self._config.keep_after_import:
                 self._path.unlink()
                 self._is_write_enabled = False
@@ -136,7 +136,7 @@ class PersistentCache:
             if not isinstance(error, RequestRejected) or not (error.is_transient or is_denied_by_policy(error)):
                 return None
             ttl = None
-        # Without a lookup, a TTL of one second makes the renewer check the token at once.
+        # If the remaining TTL is unknown, report one second, so that the renewer checks the token at once.
         remaining_seconds = (
             ttl if isinstance(ttl, int) and (ttl or not (self._login.auth or {}).get("lease_duration")) else 1
         )

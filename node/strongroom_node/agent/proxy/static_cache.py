@@ -13,17 +13,19 @@ from strongroom_client.response import Response
 from strongroom_client.session import Session
 from strongroom_client.subscription import Subscription
 from strongroom_node.agent.proxy.eviction import Eviction
-from strongroom_node.agent.proxy.messages import ProxyRequest, mark_hit
+from strongroom_node.agent.proxy.messages import ProxyRequest, add_cache_hit_headers
 from strongroom_node.agent.proxy.watchers import TokenWatchers
 
 ENTRIES_MAX: Final = 1024
-"""The limit on cached secrets. If one token reads them all, they use 4 of the 16 watches that the server allows it."""
+"""The limit on cached secrets. If one token reads them all, they use 4 of the server's 16 watches per token."""
 
 BYTES_MAX: Final = 16 << 20
 INDEX_WAIT_SECONDS: Final = 2.0
 """How long the first read of a secret waits for the watch, before it returns without caching."""
 
-_CLIENT_HEADERS: Final = frozenset({"accept", "accept-encoding", "content-type", "user-agent", "x-vault-request"})
+_HEADERS_OMITTED_FROM_KEY: Final = frozenset(
+    {"accept", "accept-encoding", "content-type", "user-agent", "x-vault-request"}
+)
 """Headers that the cache key omits, so that different programs with the same token share an entry."""
 
 _BATCH_TOKEN_PREFIXES: Final = ("hvb.", "b.")
@@ -68,7 +70,7 @@ class _Entry:
 class StaticSecretCache:
     """Caches KV secrets by token, namespace and path.
 
-    `age_seconds_max` bounds the effect of a permission that expires without a write.
+    `age_seconds_max` limits how long an entry is served after a permission expires, which a watch cannot detect.
     """
 
     def __init__(self, session: Session, watchers: TokenWatchers, age_seconds_max: float) -> None:
@@ -77,20 +79,24 @@ class StaticSecretCache:
         """The entries, least recently used first."""
 
     def look_up(self, request: ProxyRequest) -> Response | None:
-        """Return the response that this token got before, if the server is watching the secret for it right now."""
+        """Return the response that is cached for this token, provided that the watch on the secret is open."""
         entry_key = _EntryKey(request.token, request.namespace, request.api_path)
         entry = self._entries.get(entry_key)
-        if entry is None or entry.response is None or entry.request_key != request.compute_key(_CLIENT_HEADERS):
+        if (
+            entry is None
+            or entry.response is None
+            or entry.request_key != request.compute_key(_HEADERS_OMITTED_FROM_KEY)
+        ):
             return None
         age_seconds = self._clock.monotonic() - entry.fetched_at
         if not entry.subscription.is_open or age_seconds >= self._age_seconds_max:
             return None
         self._entries[entry_key] = self._entries.pop(entry_key)
-        return mark_hit(entry.response, age_seconds)
+        return add_cache_hit_headers(entry.response, age_seconds)
 
     async def fetch(self, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
-        """Forward a request, and cache the response if it is a KV secret whose index was known before the read."""
-        if not self._is_candidate(request):
+        """Forward a request, and cache the response if it is a KV secret that was watched before the read."""
+        if not self._is_cacheable_request(request):
             return await forward()
         entry_key = _EntryKey(request.token, request.namespace, request.api_path)
         if (entry := self._entries.get(entry_key)) is None:
@@ -109,7 +115,7 @@ class StaticSecretCache:
         response = await forward()
         entry.fetched_at, entry.response = started_at, None
         if is_watched and entry.generation == generation and _is_static_secret(response):
-            entry.response, entry.request_key = response, request.compute_key(_CLIENT_HEADERS)
+            entry.response, entry.request_key = response, request.compute_key(_HEADERS_OMITTED_FROM_KEY)
             self._enforce_limits()
         return response
 
@@ -136,8 +142,8 @@ class StaticSecretCache:
         for entry_key in [entry_key for entry_key, entry in self._entries.items() if entry.fetched_at < cutoff]:
             self._remove(entry_key)
 
-    def _is_candidate(self, request: ProxyRequest) -> bool:
-        """Exclude listings and versions (a query or a trailing slash), and whatever the watch would not cover."""
+    def _is_cacheable_request(self, request: ProxyRequest) -> bool:
+        """Return whether a request is a plain read that a watch covers, not a listing or a read of a given version."""
         return (
             request.method == "GET"
             and request.path.startswith("/v1/")
@@ -169,7 +175,7 @@ class StaticSecretCache:
 
 
 def _build_mount_prefix(namespace: str, path: str) -> str:
-    """Return a namespace and a path's first segment, which starts either a mount's path or a child namespace's."""
+    """Join a namespace and a path's first segment, which belongs to either a mount path or a child namespace."""
     return f"{namespace}/{path.partition('/')[0]}/".removeprefix("/")
 
 

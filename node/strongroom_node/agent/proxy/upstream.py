@@ -17,7 +17,7 @@ RETRIES_MAX: Final = 4
 
 
 class Upstream:
-    """The server, as the proxy's clients see it. `retries_max` is the configured `num_retries`."""
+    """Forwards requests to the server. `retries_max` is the configured `num_retries`."""
 
     def __init__(self, session: Session, config: APIProxyConfig, retries_max: int) -> None:
         self._session, self._config = session, config

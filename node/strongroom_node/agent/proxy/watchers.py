@@ -1,4 +1,4 @@
-"""One `sys/watch` client for each token and namespace that has something in a cache."""
+"""One `sys/watch` client for each token and namespace that has cache entries."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

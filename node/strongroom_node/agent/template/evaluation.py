@@ -44,11 +44,11 @@ class Result:
     writes: tuple[FileWrite, ...]
     certificates: tuple[PEMBundle, ...] = ()
     """The values of `pkiCert`, each with its private key only if the template reads it."""
-    lost_keys: tuple[PKICertificate, ...] = ()
-    """The reused certificates whose private key is needed but in no file. They are in `missing`; reissue them."""
-    unpaired_keys: tuple[PKICertificate, ...] = ()
+    certificates_with_lost_key: tuple[PKICertificate, ...] = ()
+    """The reused certificates whose private key is needed, but no file has it. Also in `missing`; reissue them."""
+    key_only_certificates: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
-    missing_values: tuple[str, ...] = ()
+    no_value_warnings: tuple[str, ...] = ()
     """Describes the first few locations where the output has `<no value>`."""
 
 
@@ -83,7 +83,9 @@ class Template:
                 error.used = external.used
                 raise
         if external.missing:
-            return Result(b"", external.used, external.missing, (), lost_keys=external.lost_keys)
+            return Result(
+                b"", external.used, external.missing, (), certificates_with_lost_key=external.certificates_with_lost_key
+            )
         return Result(
             to_bytes(output),
             external.used,
@@ -93,10 +95,10 @@ class Template:
                 bundle if "Key" in accessed_fields else replace(bundle, private_key="")
                 for bundle, accessed_fields in external.certificates.values()
             ),
-            missing_values=tuple(
+            no_value_warnings=tuple(
                 starmap(self._describe_missing, islice(evaluator.missing_values.items(), _WARNINGS_MAX))
             ),
-            unpaired_keys=tuple(
+            key_only_certificates=tuple(
                 request
                 for request, (_, accessed_fields) in external.certificates.items()
                 if accessed_fields & {"Cert", "Key"} == {"Key"}

@@ -20,7 +20,7 @@ from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.files import open_subdirectory
 
-MODE: Final = 0o600
+DEFAULT_MODE: Final = 0o600
 STDOUT_TIMEOUT_SECONDS: Final = 2.0
 """How long the reader of standard output may block a write."""
 
@@ -28,7 +28,7 @@ LOCK_TIMEOUT_SECONDS: Final = 2.0
 _STDOUT: Final = 1
 _PATH_CHARACTERS_MAX: Final = 1024
 _TAIL_BYTES: Final = 1 << 20
-"""Size of the file tail that is searched for records written before a crash. It equals one delivery from the spool."""
+"""Size of the file tail that is searched for records written before a crash. It equals the size of one delivery."""
 
 _HEAD_BYTES: Final = 1 << 20
 """How much of an existing file is read to recognize its first record."""
@@ -96,7 +96,7 @@ def _parse_mode(options: Mapping[str, str]) -> int | None:
     """Parse the `mode` option. Return None to keep the file's current mode. Raises BadRequest."""
     text = options.get("mode", "")
     if not text:
-        return MODE
+        return DEFAULT_MODE
     try:
         mode = int(text, 8)
     except ValueError:
@@ -126,7 +126,7 @@ class FileSink:
         try:
             # Reject symlinks, which could point anywhere, and do not block on a FIFO that has no reader.
             flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-            file = os.open(self._path_parts[-1], flags, self._mode or MODE, dir_fd=directory)
+            file = os.open(self._path_parts[-1], flags, self._mode or DEFAULT_MODE, dir_fd=directory)
         finally:
             os.close(directory)
         try:
@@ -161,7 +161,7 @@ class FileSink:
             os.close(file)
 
     def _has_moved(self) -> bool:
-        """Return whether the file was renamed or deleted, so that further records would go unnoticed."""
+        """Return whether the file was renamed or deleted, so that new records would not appear at its path."""
         try:
             path_stat = self._directory.joinpath(*self._path_parts).lstat()
         except FileNotFoundError:

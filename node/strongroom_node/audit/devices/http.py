@@ -1,4 +1,4 @@
-"""The `http` audit device: sends records in POST requests, one per line."""
+"""The `http` audit device: sends records in POST requests, as newline-delimited JSON."""
 
 import asyncio
 from collections.abc import Mapping

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Final
 
 from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.audit.devices.file import AllowedDirectories
-from strongroom_node.audit.options import parse_prefix, parse_seconds
+from strongroom_node.audit.options import parse_duration_option, parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 
@@ -35,7 +35,7 @@ def create_sink(options: Mapping[str, str], _directories: AllowedDirectories) ->
     if kind not in {"tcp", "udp", "unix"}:
         raise BadRequest('option "socket_type" must be tcp, udp or unix')
     address = parse_address(options.get("address", ""), is_path=kind == "unix")
-    timeout = parse_seconds(options, "write_timeout", WRITE_TIMEOUT_SECONDS, WRITE_TIMEOUT_SECONDS_MAX)
+    timeout = parse_duration_option(options, "write_timeout", WRITE_TIMEOUT_SECONDS, WRITE_TIMEOUT_SECONDS_MAX)
     sink_type = DatagramSink if kind == "udp" else StreamSink
     return sink_type(address, timeout, parse_prefix(options).__add__)
 
@@ -54,7 +54,7 @@ def parse_address(text: str, *, is_path: bool) -> Address:
 
 
 class _SocketSink(ABC):
-    """A sink that connects on first use. Lines already sent on a connection are not resent on it."""
+    """A sink that connects on first use. A retry on the same connection skips the lines that were already sent."""
 
     kind: ClassVar[socket.SocketKind]
 
@@ -124,7 +124,7 @@ class StreamSink(_SocketSink):
         self._unsent = b""
 
     def send(self, connection: socket.socket, lines: list[bytes]) -> None:
-        """Send the lines and wait for the send buffer to drain, because its content is lost with the connection."""
+        """Send the lines and wait for the send buffer to drain, because a disconnect loses buffered data."""
         self._unsent += b"".join([self.frame_line(line) + b"\n" for line in lines[self.sent_count :]])
         self.sent_count = len(lines)
         while self._unsent:

@@ -37,7 +37,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     secret_id_ttl: float = 0.0
     token: TokenParams = TokenParams()
     uses_hmac: bool = False
-    """Whether secret IDs are hashed as in Vault. A takeover sets this, because Vault stores only their hashes."""
+    """Whether secret IDs use Vault's HMAC. Set for roles migrated from Vault, which stores only the hashes."""
 
     def __repr__(self) -> str:
         """Omit the hash key and the role ID."""

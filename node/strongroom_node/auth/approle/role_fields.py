@@ -23,7 +23,7 @@ _RESET_VALUES: Final[dict[str, Any]] = {
 def _declare_field_path(last_segment: str, field: str, deprecated: str = "") -> Path:
     """Declare the path `role/<name>/<last_segment>` for one field, which also accepts its `deprecated` name."""
     names = [name for name in (field, deprecated) if name]
-    # Vault rejects an empty list of the secret IDs' CIDR blocks here, so null must not lift that restriction.
+    # Vault rejects an empty `secret_id_bound_cidrs` on this path, so null must not clear the CIDR restriction either.
     ignores_null = field == "secret_id_bound_cidrs"
     fields: dict[str, Field] = {name: replace(ROLE_FIELDS[name], ignores_null=ignores_null) for name in names}
 

@@ -138,7 +138,8 @@ async def destroy_accessor(engine: AppRoleEngine, request: Request) -> Response 
 async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) -> None:
     """Delete a secret ID and rewrite its role, which invalidates logins that are waiting for MFA.
 
-    Those logins cannot depend on the secret ID's own record, because its last use also deletes it.
+    Such a login is rejected if a record that it lists has changed. It lists the role instead of the secret ID, because
+    the login itself deletes the secret ID if it consumes the last use.
     """
     name = ROLES.key(request)
     with engine.view.transaction() as tx:
@@ -155,7 +156,10 @@ _UNKNOWN_ACCESSOR_MESSAGE: Final = (
 
 
 def _require_role(engine: AppRoleEngine, request: Request, error_type: type[BadRequest] = BadRequestAs500) -> Role:
-    """Return the request's role, or raise `error_type`. Terraform detects deletion by the message with status 500."""
+    """Return the request's role, or raise `error_type`.
+
+    Terraform recognizes a deleted role by this error message together with status 500.
+    """
     name = ROLES.key(request)
     role = engine.get_role(name)
     if role is None:

@@ -25,7 +25,10 @@ async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> float:
     """Delete all expired secret IDs and those of deleted roles. Return the next expiry."""
     while await _delete_obsolete_page(engine):
         pass
-    return min((parse_expiry_key(first)[0] for first in engine.view.walk(EXPIRY_INDEX, limit=1)), default=math.inf)
+    return min(
+        (parse_expiry_key(earliest_key)[0] for earliest_key in engine.view.walk(EXPIRY_INDEX, limit=1)),
+        default=math.inf,
+    )
 
 
 async def _delete_obsolete_page(engine: AppRoleEngine) -> bool:

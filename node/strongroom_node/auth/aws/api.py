@@ -45,7 +45,7 @@ class AWSAccountClient(AWS):
         url = self._config.iam_endpoint or f"https://{partition.iam_host}"
         return await self.call("iam", url, partition.iam_region, action, **{parameter: principal.name})
 
-    async def fetch_full_arn(self, principal: IAMPrincipal) -> tuple[str, str]:
+    async def fetch_arn_and_unique_id(self, principal: IAMPrincipal) -> tuple[str, str]:
         """Return a principal's ARN including its path, and its unique ID, which changes if the principal is recreated.
 
         Raises AWSErrorResponse if the principal does not exist in that account.

@@ -31,7 +31,7 @@ class IAMPrincipal:
 
 
 def parse_arn(arn: str) -> IAMPrincipal:
-    """Parse the ARN of a user, role or instance profile. Raise ValueError for any other, such as an account root."""
+    """Parse the ARN of a user, role or instance profile. Raise ValueError for other ARNs, such as the root user."""
     match = _ARN.fullmatch(arn)
     if match is None:
         raise ValueError("not the ARN of a user, role or instance profile")

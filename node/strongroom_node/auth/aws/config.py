@@ -5,7 +5,14 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.aws.arn import parse_arn
-from strongroom_node.auth.aws.engine import ACCOUNTS, CLIENT, IDENTITY, ClientConfig, IdentityConfig, STSRoleConfig
+from strongroom_node.auth.aws.engine import (
+    CLIENT_CONFIG,
+    IDENTITY_CONFIG,
+    STS_ROLES,
+    ClientConfig,
+    IdentityConfig,
+    STSRoleConfig,
+)
 from strongroom_node.sdk.cloud.aws.client import (
     ENTERPRISE_DEFAULTS,
     ENTERPRISE_FIELDS,
@@ -91,18 +98,18 @@ _CLIENT_FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    *CLIENT.paths(
+    *CLIENT_CONFIG.paths(
         "config/client",
         fields=_CLIENT_FIELDS,
         describe=_describe_client_config,
         response_fields=ENTERPRISE_RESPONSE,
         build_record=update_client_config,
-        delete=CLIENT.delete,
+        delete=CLIENT_CONFIG.delete,
         has_create=True,
         help="Configure the credentials and endpoints for AWS API calls.",
         title="AWS API access",
     ),
-    *IDENTITY.paths(
+    *IDENTITY_CONFIG.paths(
         "config/identity",
         fields={
             "iam_alias": Text(
@@ -121,7 +128,7 @@ PATHS = (
         help="Configure identity aliases and their metadata.",
         title="Identity aliases",
     ),
-    *ACCOUNTS.paths(
+    *STS_ROLES.paths(
         "config/sts/{account_id}",
         fields={
             "account_id": Text("AWS account ID."),

@@ -123,7 +123,7 @@ def _load_trusted_certificates(engine: AWSAuthEngine, kind: str) -> list[x509.Ce
 
 @memoize
 def load_certificate(pem: str) -> x509.Certificate:
-    """Parse a PEM certificate. Raise one of the PARSE_ERRORS errors if it is invalid."""
+    """Parse a PEM certificate. Raise one of `PARSE_ERRORS` if it is invalid."""
     return x509.load_pem_x509_certificate(pem.encode())
 
 

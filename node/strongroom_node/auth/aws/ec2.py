@@ -47,7 +47,7 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
     expiry = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
         before = load_entry(tx, ACCESS_LIST, instance.id)
-        entry = admit_instance(before, document, new_nonce, role, tag)
+        entry = authorize_instance_login(before, document, new_nonce, role, tag)
         entry = msgspec.structs.replace(
             entry, role=entry.role or name, created=entry.created or now, updated=now, expires=expiry
         )
@@ -62,7 +62,7 @@ def _compute_entry_ttl(engine: AWSAuthEngine, role: Role, max_ttl: float) -> flo
     return max(role.token.max_ttl, max_ttl, engine.system.max_lease_ttl())
 
 
-def admit_instance(
+def authorize_instance_login(
     before: ListEntry | None, document: IdentityDocument, nonce: str, role: Role, tag: RoleTag
 ) -> ListEntry:
     """Return the access list entry for an instance, or raise PermissionDenied if it may not log in.

@@ -57,6 +57,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A role: who may log in, and with which token parameters.
 
     `constraints` holds the instance constraints by parameter name, and `principal_ids` holds AWS unique IDs.
+    `role_tag` is the name of the EC2 tag that holds a role tag, and `tag_key` is the HMAC key that signs role tags.
     """
 
     auth_type: str
@@ -88,16 +89,16 @@ def validate_account_number(text: str) -> str:
     return text
 
 
-CLIENT: Final = Records("config/client", ClientConfig)
-IDENTITY: Final = Records("config/identity", IdentityConfig, built_in={"": IdentityConfig()})
-ACCOUNTS: Final = Records("config/sts/", STSRoleConfig, field="account_id", key=validate_account_number)
+CLIENT_CONFIG: Final = Records("config/client", ClientConfig)
+IDENTITY_CONFIG: Final = Records("config/identity", IdentityConfig, built_in={"": IdentityConfig()})
+STS_ROLES: Final = Records("config/sts/", STSRoleConfig, field="account_id", key=validate_account_number)
 ROLES: Final = Records("role/", Role, field="role")
 
 
 class AWSAuthEngine(RootKeyEngine):
     """An aws mount."""
 
-    root_records = CLIENT
+    root_records = CLIENT_CONFIG
 
     async def call_with_key(self, keys: AWSKeys, service: str, action: str, **parameters: str) -> ET.Element:
         """Call IAM or STS with `keys` to rotate the mount's access key, in the partition of `sts_region`."""
@@ -109,15 +110,15 @@ class AWSAuthEngine(RootKeyEngine):
 
     def get_client_config(self) -> ClientConfig:
         """Return the client configuration, or the defaults if none is stored."""
-        return CLIENT.get(self.view) or ClientConfig()
+        return CLIENT_CONFIG.get(self.view) or ClientConfig()
 
     def get_identity_config(self) -> IdentityConfig:
         """Return the identity configuration, or the defaults if none is stored."""
-        return IDENTITY.get(self.view) or IdentityConfig()
+        return IDENTITY_CONFIG.get(self.view) or IdentityConfig()
 
     def get_sts_role(self, account_id: str) -> STSRoleConfig | None:
         """Return the STS role configured for an account, or None if the mount's own credentials apply."""
-        return ACCOUNTS.get(self.view, account_id)
+        return STS_ROLES.get(self.view, account_id)
 
     def get_role(self, name: str) -> Role | None:
         """Return a role by its case-insensitive name, or None."""

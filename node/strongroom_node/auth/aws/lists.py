@@ -58,7 +58,9 @@ class TidyConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     disable_periodic_tidy: bool = False
 
 
-TIDY: Final = {list_name: Records(f"config/tidy/{list_name}", TidyConfig) for list_name in (ACCESS_LIST, DENY_LIST)}
+TIDY_CONFIGS: Final = {
+    list_name: Records(f"config/tidy/{list_name}", TidyConfig) for list_name in (ACCESS_LIST, DENY_LIST)
+}
 
 
 def load_entry(source: Any, list_name: str, name: str) -> ListEntry | None:
@@ -87,14 +89,14 @@ async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
 
     Return the time at which the next entry can be deleted.
     """
-    due = math.inf
+    next_tidy_at = math.inf
     for list_name in (ACCESS_LIST, DENY_LIST):
         settings = _get_tidy_settings(engine, list_name)
         if not settings.disable_periodic_tidy:
             await _remove_expired(engine, list_name, settings.safety_buffer)
-            for first in engine.view.walk(f"due/{list_name}/", limit=1):
-                due = min(due, int(first[:16], 16) / MICROSECONDS + settings.safety_buffer)
-    return due
+            for earliest_key in engine.view.walk(f"due/{list_name}/", limit=1):
+                next_tidy_at = min(next_tidy_at, int(earliest_key[:16], 16) / MICROSECONDS + settings.safety_buffer)
+    return next_tidy_at
 
 
 async def _remove_expired(engine: AWSAuthEngine, list_name: str, buffer_seconds: float) -> None:
@@ -114,7 +116,7 @@ async def _remove_expired(engine: AWSAuthEngine, list_name: str, buffer_seconds:
 
 
 def _get_tidy_settings(engine: AWSAuthEngine, list_name: str) -> TidyConfig:
-    return TIDY[list_name].get(engine.view) or _build_default_tidy_settings(list_name)
+    return TIDY_CONFIGS[list_name].get(engine.view) or _build_default_tidy_settings(list_name)
 
 
 def _build_default_tidy_settings(list_name: str) -> TidyConfig:
@@ -219,7 +221,7 @@ def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[
                 help=f"Manage {description}.",
                 title="Instance" if list_name == ACCESS_LIST else "Denied role tag",
             ),
-            *TIDY[list_name].paths(
+            *TIDY_CONFIGS[list_name].paths(
                 f"config/tidy/{name}",
                 fields={
                     "safety_buffer": replace(buffer, default=default_config.safety_buffer),
@@ -227,7 +229,7 @@ def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[
                 },
                 describe=_describe_tidy_config,
                 build_record=lambda before, request: apply_request_fields(before or default_config, request),
-                delete=TIDY[list_name].delete,
+                delete=TIDY_CONFIGS[list_name].delete,
                 help="Configure the periodic deletion of expired entries.",
                 title=f"{title} tidy settings",
                 unlisted=is_old_name,

@@ -135,7 +135,9 @@ async def _resolve_full_arn(engine: AWSAuthEngine, principal: IAMPrincipal, arn:
     """Return the principal's ARN including its path. Query AWS if `arn` is empty or is not the ARN of a user."""
     if principal.kind == "user" and arn:
         return arn
-    full_arn, unique_id = await (await create_account_client(engine, principal.account)).fetch_full_arn(principal)
+    full_arn, unique_id = await (await create_account_client(engine, principal.account)).fetch_arn_and_unique_id(
+        principal
+    )
     if unique_id != user_id:
         raise PermissionDenied("IAM principal no longer exists")
     return full_arn

@@ -79,7 +79,9 @@ async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, .
             principal = parse_arn(arn)
             try:
                 ids.append(
-                    (await (await create_account_client(engine, principal.account)).fetch_full_arn(principal))[1]
+                    (await (await create_account_client(engine, principal.account)).fetch_arn_and_unique_id(principal))[
+                        1
+                    ]
                 )
             except AWSErrorResponse as error:
                 raise BadRequest(f"unable to resolve ARN {arn!r} to internal ID: {error.messages[0]}") from error

@@ -1,4 +1,4 @@
-"""Role tags: HMAC-protected EC2 tags with which an operator restricts what an instance gets from its role."""
+"""Role tags: HMAC-protected EC2 tags that restrict the policies and the TTL that a role grants to an instance."""
 
 import hmac
 from typing import Final

@@ -116,7 +116,10 @@ def select_confirmed_fields(claimed_resource: ClaimedResource, claims: IdentityC
 
 
 def _is_in_scale_set(resource: ResourceID, name: str) -> bool:
-    """Return whether a resource is a uniform scale set, or a machine of a flexible one, named `NAME_INSTANCE`."""
+    """Return whether a resource is the scale set `name` or one of its virtual machines.
+
+    In a flexible scale set, a virtual machine is a separate resource named `<scale set>_<instance>`.
+    """
     if is_same_name(resource.resource_type, VIRTUAL_MACHINES):
         return is_same_name(resource.name.rpartition("_")[0], name)
     is_uniform = any(

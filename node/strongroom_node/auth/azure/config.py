@@ -10,13 +10,13 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 RETRIES_MAX: Final = 100
-"""Upper limit of `max_retries`. More retries cannot fit into a request of 90 seconds."""
+"""Upper limit of `max_retries`. More retries cannot fit into the request timeout of 90 seconds."""
 
 _NANOSECONDS: Final = 1_000_000_000
 
 
 class _Delay(SignedDuration):
-    """A delay that a read returns in nanoseconds, as Terraform expects from Vault. Such a value can be written back."""
+    """A duration field that also accepts nanoseconds, because reads return nanoseconds, as Terraform expects."""
 
     __slots__ = ()
 

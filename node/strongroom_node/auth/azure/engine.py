@@ -7,7 +7,7 @@ import msgspec
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.auth.azure.tenant import TenantVerifier
 from strongroom_node.sdk.cloud.azure.client import AzureClient
-from strongroom_node.sdk.cloud.azure.mount import VARIABLES, AzureConfig, AzureEngine
+from strongroom_node.sdk.cloud.azure.mount import ENVIRONMENT_VARIABLES, AzureConfig, AzureEngine
 from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.records import Records
@@ -61,8 +61,8 @@ class AzureAuthEngine(AzureEngine[Config]):
     """A mount of the Azure auth method. As in Vault, its configuration takes precedence over the environment."""
 
     config_records = CONFIG
-    variables: ClassVar = {**VARIABLES, "resource": "AZURE_AD_RESOURCE"}
-    prefers_variables = False
+    environment_variables: ClassVar = {**ENVIRONMENT_VARIABLES, "resource": "AZURE_AD_RESOURCE"}
+    prefers_environment_variables = False
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)

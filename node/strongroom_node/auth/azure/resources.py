@@ -61,7 +61,7 @@ async def verify_resource(
     confirmed_fields = _check_claimed_fields(role, claims, claimed_resource)
     client = engine.get_client()
     is_group_allowed = is_allowed(claimed_resource.resource_group_name, role.bound_resource_groups)
-    # Azure's errors would show a caller which resources exist in the other resource groups.
+    # Do not query a resource group that the role does not allow: Azure's errors would reveal which resources exist.
     resource = await _fetch_claimed_resource(engine, client, claimed_resource) if is_group_allowed else None
     if resource is not None and await _has_principal(client, resource, claims.oid):
         _check_location(role, resource.location)
@@ -135,7 +135,7 @@ async def _fetch_claimed_resource(
 
 
 async def _fetch_api_versions(client: AzureClient, subscription_id: str, type_name: str) -> dict[str, str]:
-    """Return the latest API version of each type of a provider, preferring those that are not previews."""
+    """Return the latest API version of each of a provider's resource types, preferring stable versions to previews."""
     namespace = type_name.partition("/")[0]
     path = f"/subscriptions/{subscription_id}/providers/{namespace}"
     try:

@@ -21,7 +21,7 @@ class IdentityClaims(msgspec.Struct, frozen=True, kw_only=True):
     appid: str = ""
     groups: tuple[str, ...] = ()
     xms_mirid: str = ""
-    """A system-assigned identity's resource, or a user-assigned identity itself."""
+    """The ID of the resource that has the system-assigned identity, or the ID of the user-assigned identity."""
     xms_az_rid: str = ""
     """The resource that requested the token of a user-assigned identity."""
 

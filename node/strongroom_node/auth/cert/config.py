@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import Bool, Field, Ignored, Int
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 
-OCSP_CACHE_MAX: Final = 100_000
+OCSP_CACHE_SIZE_MAX: Final = 100_000
 """Upper limit of `ocsp_cache_size`, as in Vault. An entry takes about 200 bytes."""
 
 _FIELDS: Final[dict[str, Field]] = {
@@ -25,8 +25,8 @@ _FIELDS: Final[dict[str, Field]] = {
 def update_config(before: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest for an invalid cache size."""
     config = apply_request_fields(before or Config(), request)
-    if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_MAX:
-        raise BadRequest(f"invalid cache size, must be <= {OCSP_CACHE_MAX}")
+    if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_SIZE_MAX:
+        raise BadRequest(f"invalid cache size, must be <= {OCSP_CACHE_SIZE_MAX}")
     return config
 
 

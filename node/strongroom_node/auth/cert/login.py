@@ -25,7 +25,7 @@ from strongroom_node.sdk.response import Response
 _NO_MATCHING_ROLE_MESSAGE: Final = "no chain matching all constraints could be found for this login certificate"
 PUBLIC_KEY: Final = "public_key"
 KEY_IDS: Final = "key_ids"
-"""Internal data field with the subject and authority key IDs, which a token from Vault has instead of `PUBLIC_KEY`."""
+"""Internal data field with the subject and authority key IDs, which replaces `PUBLIC_KEY` in migrated tokens."""
 
 
 class RoleMatch(NamedTuple):
@@ -80,7 +80,7 @@ async def renew(engine: CertEngine, request: Request) -> Response | None:
 def _is_same_client(internal: Mapping[str, Any], metadata: Mapping[str, str], leaf: x509.Certificate) -> bool:
     """Return whether a certificate identifies the client that logged in.
 
-    Key IDs are optional, and a CA may copy them from a request, so the common name must match as well.
+    Key IDs are optional, and a CA may copy them from a CSR, so the common name must match as well.
     """
     if KEY_IDS not in internal:
         return internal.get(PUBLIC_KEY) == hash_public_key(leaf)

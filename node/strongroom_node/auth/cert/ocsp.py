@@ -46,7 +46,7 @@ class OCSPQuery(NamedTuple):
 
 
 CacheKey = tuple[bytes, tuple[str, ...], str, bool, float]
-"""Cache key: a certificate and the role's OCSP settings. A response valid for one role may not be for another."""
+"""Cache key: a certificate and the role's OCSP settings. A response may be valid for only some roles."""
 
 
 def _build_cache_key(role: Role, leaf: x509.Certificate) -> CacheKey:

@@ -53,9 +53,9 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A stored CRL. `issuer` is the CA's name in DER, and serial numbers are big-endian.
 
     `issuer_text` is the issuer's normalized name, and `this_update` is the CRL's thisUpdate. Records from
-    earlier releases have neither. `is_unverified` means that no role had the CA, so the signature was not checked.
+    earlier releases have neither. `is_unverified` means that no role trusted the CA, so the signature is unchecked.
 
-    Vault does not store the issuer. A CRL from a takeover therefore has an empty `issuer`, and applies to every CA.
+    Vault does not store the issuer. A CRL migrated from Vault therefore has an empty `issuer`, and applies to every CA.
     """
 
     issuer: bytes

@@ -14,13 +14,13 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.web import WebRequestFailed, send_request
 
 CRL_BYTES_MAX: Final = 4 << 20
 """Maximum size of a CRL, about 100,000 entries. Its stored form must fit into one storage value of 1 MiB."""
 
-REFRESH_SECONDS_MAX: Final = 3600.0
+REFRESH_INTERVAL_SECONDS_MAX: Final = 3600.0
 """Maximum interval between fetches of a CRL. CAs publish a new CRL long before the previous one expires."""
 
 _CRL_EXTENSIONS: Final = (x509.AuthorityKeyIdentifier, x509.IssuerAlternativeName, x509.CRLNumber, x509.FreshestCRL)
@@ -49,7 +49,7 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
         raise BadRequest("one of 'crl' or 'url' must be provided")
     crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch_crl(engine, url)
     await CRLS.change(engine, request, lambda _stored_crl, _request: crl)
-    return build_empty_response(_UNVERIFIED_CRL_WARNING) if crl.url and crl.is_unverified else None
+    return build_warning_response(_UNVERIFIED_CRL_WARNING) if crl.url and crl.is_unverified else None
 
 
 async def refresh_crls(engine: CertEngine) -> float:
@@ -72,7 +72,7 @@ async def refresh_crls(engine: CertEngine) -> float:
                 if CRLS.get(tx, name) == stored_crl:  # otherwise it was deleted or rewritten in the meantime
                     CRLS.put(tx, name, stored_crl, crl)
             await tx.commit()
-        engine.crl_refresh_times[name] = min(max(fetched_crl.next_update, now), now + REFRESH_SECONDS_MAX)
+        engine.crl_refresh_times[name] = min(max(fetched_crl.next_update, now), now + REFRESH_INTERVAL_SECONDS_MAX)
     return min(
         (engine.crl_refresh_times.get(name, now) for name, crl in engine.load_crls().items() if crl.url),
         default=math.inf,
@@ -80,14 +80,14 @@ async def refresh_crls(engine: CertEngine) -> float:
 
 
 def _select_replacement(crl: StoredCRL, stored_crl: StoredCRL) -> StoredCRL:
-    """Return what to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
+    """Return the CRL to store after a fetch. Raise BadRequest if the fetched CRL could undo revocations.
 
-    A stored CRL from a takeover has no issuer to compare with. Only a verified CRL replaces it, and if the stored CRL
-    lists serial numbers, the two must share one, which shows that they are from the same CA. Any other fetched CRL
-    only adds its serial numbers to the stored CRL.
+    A CRL migrated from Vault has no issuer to compare with. Only a verified CRL replaces it, and if the stored CRL is
+    not empty, both CRLs must have a serial number in common, which shows that they are from the same CA. Any other
+    fetched CRL only adds its serial numbers to the stored CRL.
     """
     if stored_crl.issuer:
-        _require_newer(crl, stored_crl)
+        _reject_older_or_different_issuer(crl, stored_crl)
     elif crl.is_unverified or (stored_crl.serials and stored_crl.serials.isdisjoint(crl.serials)):
         return msgspec.structs.replace(stored_crl, serials=stored_crl.serials | crl.serials)
     elif 0 < crl.next_update < stored_crl.next_update and not stored_crl.serials <= crl.serials:
@@ -95,7 +95,7 @@ def _select_replacement(crl: StoredCRL, stored_crl: StoredCRL) -> StoredCRL:
     return crl
 
 
-def _require_newer(crl: StoredCRL, stored_crl: StoredCRL) -> None:
+def _reject_older_or_different_issuer(crl: StoredCRL, stored_crl: StoredCRL) -> None:
     """Raise BadRequest if a fetched CRL has a different issuer than the stored one, or is older.
 
     A man in the middle could undo revocations with an older CRL, or with one from an issuer whose signature cannot be

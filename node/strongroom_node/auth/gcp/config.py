@@ -57,7 +57,7 @@ def _list_token_recipients(config: Config) -> set[str]:
 
 
 def _require_credentials_for_custom_endpoints(request: Request, before: Config, after: Config) -> None:
-    """Raise BadRequest if the write would give the caller access tokens of credentials that it does not have."""
+    """Raise BadRequest if a custom endpoint would receive access tokens for credentials that the caller lacks."""
     recipients = _list_token_recipients(after)
     if not recipients or request.get("credentials"):
         return

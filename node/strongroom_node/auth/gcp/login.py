@@ -100,7 +100,7 @@ def resolve_login_role(_engine: GCPAuthEngine, request: Request) -> str:
 async def renew(engine: GCPAuthEngine, request: Request) -> Response | None:
     """Renew a token if its account or instance could still log in with its role. Raises BadRequest."""
     login_data = request.secret_data
-    if "subject" not in login_data:  # a token from Vault whose metadata does not identify the caller
+    if "subject" not in login_data:  # a token migrated from Vault whose metadata does not identify the caller
         raise BadRequest("the token's role and service account are unknown: log in again")
     role = engine.get_role(login_data["role"])
     subject = msgspec.convert(login_data["subject"], TokenSubject)

@@ -91,8 +91,10 @@ def _update_role(before: Role | None, request: Request) -> Role:
     if role.type not in _FIELDS_BY_ROLE_TYPE:
         raise BadRequest(f"role type '{role.type[:64]}' is invalid" if role.type else "role type cannot be empty")
     bindings = _read_bindings(request)
-    other_fields = _FIELDS_BY_ROLE_TYPE[GCE if role.type == IAM else IAM]
-    if invalid := [name for name in other_fields if bindings.get(name) or (name not in bindings and request.has(name))]:
+    other_type_fields = _FIELDS_BY_ROLE_TYPE[GCE if role.type == IAM else IAM]
+    if invalid := [
+        name for name in other_type_fields if bindings.get(name) or (name not in bindings and request.has(name))
+    ]:
         raise BadRequest(f"invalid args found for role of type {role.type}: {','.join(invalid)}")
     role = apply_request_fields(role, request, token=parse_token_params(request, role.token), **bindings)
     return replace(role, max_jwt_exp=role.max_jwt_exp or JWT_TTL_SECONDS_DEFAULT)

@@ -41,7 +41,7 @@ class InstanceClaims(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TokenSubject(NamedTuple):
-    """The caller that a verified token names. `email` and `instance` are set only if Google vouches for them."""
+    """The caller that a verified token names. `email` and `instance` are set only if Google signed the token."""
 
     account: str
     """The service account's email or unique ID."""
@@ -64,8 +64,8 @@ def check_claims(claims: Claims, role_name: str, now: float) -> str:
     return subject
 
 
-def check_token_kind(claims: Claims, subject: TokenSubject, role: Role, now: float) -> None:
-    """Raise BadRequest unless the role accepts this kind of token, with its remaining lifetime."""
+def check_token_kind_and_expiry(claims: Claims, subject: TokenSubject, role: Role, now: float) -> None:
+    """Raise BadRequest unless the role accepts this kind of token, and the token expires within the limit."""
     if role.type == GCE and subject.instance is None:
         raise BadRequest("expected JWT to have claims with GCE metadata: request the identity token with format=full")
     if role.type != GCE and subject.instance is not None and not role.allow_gce_inference:
@@ -92,7 +92,7 @@ async def verify_token(engine: GCPAuthEngine, jwt: str, role_name: str, role: Ro
     """Verify a token for a role, and return the caller that it names. Raises BadRequest."""
     token, now = SignedToken(jwt), engine.system.now()
     claims = token.read_unverified_claims()
-    account = check_claims(claims, role_name, now)  # first, so that a useless token causes no call to GCP
+    account = check_claims(claims, role_name, now)  # first, so that invalid claims cause no call to GCP
     if role.type == GCE or claims.get("iss") in _GOOGLE_ISSUERS:
         await verify_with_key_sets(token, [engine.google_keys], _ALGORITHMS)
         subject = _read_google_claims(claims)
@@ -101,5 +101,5 @@ async def verify_token(engine: GCPAuthEngine, jwt: str, role_name: str, role: Ro
         if token.verify_claims([await engine.fetch_account_key(account, token.key_id)], _ALGORITHMS) is None:
             raise build_validation_error("the signature is not an RS256 signature by the subject's key")
         subject = TokenSubject(account)
-    check_token_kind(claims, subject, role, now)
+    check_token_kind_and_expiry(claims, subject, role, now)
     return subject

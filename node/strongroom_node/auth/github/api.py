@@ -1,4 +1,4 @@
-"""Call the GitHub API for the owner of a token, and for the owner's organizations and teams.
+"""Fetch a token's owner, and the owner's organizations and teams, from the GitHub API.
 
 Source: https://docs.github.com/en/rest (version 2022-11-28)
 """

@@ -48,13 +48,13 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
         raise PermissionDenied("user is not part of required org")
     if not config.organization_id:
         await store_organization_id(engine, config, organization.id)
-    names = [
+    team_names = [
         name for team in caller.teams if team.organization.id == organization.id for name in (team.slug, team.name)
     ]
-    mappings = engine.find_mappings(names, caller.login)
+    mappings = engine.find_mappings(team_names, caller.login)
     return Login(
         alias=caller.login,
-        groups=list(dict.fromkeys(name for name in names if name)),
+        groups=list(dict.fromkeys(name for name in team_names if name)),
         display_name=caller.login,
         metadata={"username": caller.login, "org": organization.login},
         internal={"token": token},

@@ -133,7 +133,7 @@ def _check_oidc_client(config: Config) -> None:
 
 
 async def _check_key_set(config: Config) -> None:
-    """Raise BadRequest unless the keys can be fetched. The log has the reason."""
+    """Raise BadRequest unless the keys can be fetched. The cause of a failure is logged."""
     kind = "oidc discovery" if config.oidc_discovery_url else "jwks"
     try:
         await ProviderClient(config).fetch_keys()

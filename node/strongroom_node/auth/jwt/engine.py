@@ -21,7 +21,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import WebRequestFailed
 
 EXCHANGES_MAX: Final = 16
-"""Maximum number of concurrent code exchanges, so that forged codes cannot make this node flood the provider."""
+"""Maximum number of concurrent authorization code exchanges, so that forged codes cannot flood the provider."""
 
 
 class TokenIssuer:
@@ -70,7 +70,7 @@ class TokenIssuer:
 
 
 def parse_provider_config(config: Config) -> EntraSettings | GoogleSettings | None:
-    """Return the settings of a provider that has a directory. Raises msgspec.ValidationError."""
+    """Return the settings of a provider with a user directory, or None. Raises msgspec.ValidationError."""
     if config.provider == "azure":
         return msgspec.convert(config.provider_config, EntraSettings, strict=False)
     if config.provider == "gsuite":

@@ -26,7 +26,10 @@ GRAPH_URLS: Final = {
     "microsoftgraph.chinacloudapi.cn": "https://microsoftgraph.chinacloudapi.cn",
     "graph.chinacloudapi.cn": "https://microsoftgraph.chinacloudapi.cn",
 }
-"""Graph's URL by the host in an overage claim, which may be the retired Azure AD Graph. No other host gets a token."""
+"""Maps the host in an overage claim, which may be the retired Azure AD Graph, to a Microsoft Graph URL.
+
+Access tokens are sent only to these URLs.
+"""
 
 _GRAPH_HOST_BY_ISSUER: Final = {
     "login.microsoftonline.us": "graph.microsoft.us",

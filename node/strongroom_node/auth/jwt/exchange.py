@@ -1,4 +1,4 @@
-"""The steps that all callback modes share, from the OAuth state and the provider's tokens to a login.
+"""The steps that all callback modes share: check the OAuth state, verify the provider's tokens, and build the login.
 
 Section numbers refer to OpenID Connect Core 1.0.
 """
@@ -25,7 +25,7 @@ VERIFICATION_FAILED_PREFIX: Final = "Token verification failed."
 """Prefixes of error messages. Vault's browser pages match both strings."""
 STATE_EXPIRED_MESSAGE: Final = f"{LOGIN_FAILED_PREFIX} Expired or missing OAuth state."
 
-ERROR_CHARACTERS_MAX: Final = 40
+ERROR_CODE_CHARACTERS_MAX: Final = 40
 """Maximum length of an OAuth error code in a message. The standard error codes are shorter."""
 
 _log = structlog.get_logger("jwt")
@@ -39,7 +39,7 @@ def find_state(engine: JWTEngine, request: Request) -> OAuthState | None:
 
 
 def load_state_and_role(engine: JWTEngine, request: Request, modes: Collection[str]) -> tuple[OAuthState, Role]:
-    """Return the state and role of the login that a request continues in one of these modes. Raises BadRequest."""
+    """Return the OAuth state and role of a pending login, whose callback mode must be in `modes`. Raises BadRequest."""
     pending_login = find_state(engine, request)
     if pending_login is None or engine.view.get(pending_login.storage_key) == b"":
         raise BadRequest(STATE_EXPIRED_MESSAGE)
@@ -51,8 +51,8 @@ def load_state_and_role(engine: JWTEngine, request: Request, modes: Collection[s
     return pending_login, role
 
 
-def require_client(issuer: TokenIssuer, pending_login: OAuthState, role: Role, request: Request) -> None:
-    """Check the caller that is to receive the token.
+def require_same_client(issuer: TokenIssuer, pending_login: OAuthState, role: Role, request: Request) -> None:
+    """Check that the caller is the client that started the login, and has an allowed address.
 
     Raises PermissionDenied outside the role's bound CIDRs, and BadRequest if another client started the login.
     """

@@ -30,7 +30,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         raise BadRequest("OIDC login is not configured for this mount")
     name, role = engine.require_login_role(request)
     redirect_uri, client_nonce = str(request.get("redirect_uri", "")), str(request.get("client_nonce", ""))
-    if role.callback_mode != CLIENT and not client_nonce:  # or anyone who saw the state could poll for the token
+    if role.callback_mode != CLIENT and not client_nonce:  # otherwise the state alone could fetch the token
         raise BadRequest("missing client_nonce")
     now = engine.system.now()
     if role.role_type == "oidc" and role.callback_mode == DEVICE:
@@ -48,7 +48,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     data: dict[str, Any] = {}
     if role.callback_mode == DIRECT:
         pending_login = msgspec.structs.replace(pending_login, client_address=request.remote_address)
-        data = polling.describe_polling(issuer, pending_login, role.poll_interval)
+        data = polling.build_polling_fields(issuer, pending_login, role.poll_interval)
     parameters = {
         "client_id": config.oidc_client_id,
         "code_challenge": encode_base64url(
@@ -75,7 +75,7 @@ async def handle_callback(engine: JWTEngine, request: Request) -> Response | Non
         return await polling.handle_direct_callback(engine, request)
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
-    exchange.require_client(issuer, pending_login, role, request)
+    exchange.require_same_client(issuer, pending_login, role, request)
     posted_token = (engine.view.get(pending_login.storage_key) or b"").decode()
     login = await exchange.redeem_code(engine, issuer, pending_login, role, request.get("code", ""), posted_token)
     return await exchange.complete_login(engine, pending_login, login)

@@ -29,14 +29,14 @@ SLOW_DOWN: Final = "slow_down"
 
 
 class ConfirmedLogin(msgspec.Struct, frozen=True):
-    """A direct login that waits for its client's next poll. `role_index` is the role's log index at confirmation."""
+    """A direct login that waits for its client's next poll. `role_index` detects a later change to the role."""
 
     login: Login
     role_index: int
 
 
-def describe_polling(issuer: TokenIssuer, pending_login: OAuthState, interval_seconds: int) -> dict[str, Any]:
-    """Return what a client needs to poll. OpenBao's CLI expects the interval as a string."""
+def build_polling_fields(issuer: TokenIssuer, pending_login: OAuthState, interval_seconds: int) -> dict[str, Any]:
+    """Return the response fields that a client needs for polling. OpenBao's CLI expects the interval as a string."""
     return {
         "state": state.encode_state(issuer.config.state_key, pending_login),
         "poll_interval": str(interval_seconds or POLL_INTERVAL_SECONDS),
@@ -54,7 +54,7 @@ async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, rol
     except WebRequestFailed as error:
         raise UpstreamFailed(f"error authorizing device: {error}") from error
     pending_login = state.attach_device_code(issuer.config.state_key, pending_login, device.device_code)
-    polling = describe_polling(issuer, pending_login, role.poll_interval or max(device.interval, 0))
+    polling = build_polling_fields(issuer, pending_login, role.poll_interval or max(device.interval, 0))
     return Response(data={"auth_url": device.url, "user_code": device.user_code, **polling})
 
 
@@ -70,8 +70,8 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT,))
     if error := request.get("error", ""):
-        # Anyone can put any text here, and the page would show it under the server's name.
-        is_code = error.isascii() and error.isidentifier() and len(error) <= exchange.ERROR_CHARACTERS_MAX
+        # `error` is untrusted. Show only an error code, or an attacker could put any text on this server's page.
+        is_code = error.isascii() and error.isidentifier() and len(error) <= exchange.ERROR_CODE_CHARACTERS_MAX
         raise BadRequest(f"{LOGIN_FAILED_PREFIX} The provider reported {error if is_code else 'an error'}.")
     is_post = request.operation is Operation.UPDATE
     code, id_token = request.get("code", ""), request.get("id_token", "") if is_post else ""
@@ -106,7 +106,7 @@ async def poll(engine: JWTEngine, request: Request) -> Response | None:
     """Complete a direct or device login, once. Raise BadRequest (`authorization_pending`) until the user confirms."""
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT, DEVICE))
-    exchange.require_client(issuer, pending_login, role, request)
+    exchange.require_same_client(issuer, pending_login, role, request)
     if pending_login.callback_mode == DEVICE:
         login = await _poll_provider(engine, issuer, pending_login, role)
     else:
@@ -134,6 +134,6 @@ async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: 
         if error_code := str(tokens.get("error") or ""):
             if error_code in {PENDING, SLOW_DOWN}:
                 raise BadRequest(error_code)
-            raise BadRequest(f"authorization failed: {error_code[: exchange.ERROR_CHARACTERS_MAX]}")
+            raise BadRequest(f"authorization failed: {error_code[: exchange.ERROR_CODE_CHARACTERS_MAX]}")
         id_claims, access_token = await exchange.read_claims(engine, issuer, pending_login, role, tokens)
     return await exchange.build_login(engine, issuer, pending_login, role, id_claims, access_token)

@@ -10,7 +10,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 CLIENT: Final = "client"
 DIRECT: Final = "direct"
 DEVICE: Final = "device"
-"""The callback modes: the provider redirects the browser to the client, to the server, or nowhere."""
+"""The callback modes: the browser is redirected to the client, or directly to the server; `device` is RFC 8628."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -44,7 +44,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Config {self.oidc_discovery_url or self.jwks_url or 'with multiple keys'}>"
 
     def split_by_key_set(self) -> "list[Config]":
-        """Return one configuration for each key set that is fetched."""
+        """Return one configuration for each remote key set (JWKS), or an empty list if the keys are static."""
         if self.jwks_pairs:
             return [
                 Config(state_key=self.state_key, jwks_url=pair["jwks_url"], jwks_ca_pem=pair.get("jwks_ca_pem") or "")

@@ -1,4 +1,4 @@
-"""The OAuth state of a browser login, which is authenticated rather than stored.
+"""The OAuth state of a browser login. It is protected by a MAC and is not stored on the server.
 
 Anyone may start a login. If that left data in memory or in the store, unauthenticated clients could fill it. The state
 therefore carries the login's parameters itself. Only a login that the provider has confirmed writes a record, which
@@ -21,7 +21,7 @@ from strongroom_storage.view import StorageView
 
 STATE_TTL_SECONDS: Final = 600
 """How long a user has to complete a login, as in Vault: enough to enter a password, find a phone and pass MFA."""
-STATES: Final = "state/"
+STATE_PREFIX: Final = "state/"
 """Storage prefix of login records, whose keys are `state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`.
 
 The value is empty once the login is completed. Before that, it is the ID token that was posted, if any. A key with the
@@ -51,13 +51,13 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def result_key(self) -> str:
-        """Return the storage key of a direct login between its callback and its last poll."""
+        """Return the storage key under which a direct login's result is stored until the client polls for it."""
         return f"{self.storage_key}.result"
 
     @property
     def storage_key(self) -> str:
         """Return the storage key that marks this login as completed."""
-        return f"{STATES}{self.expires_at:016x}/{self.id.hex()}"
+        return f"{STATE_PREFIX}{self.expires_at:016x}/{self.id.hex()}"
 
 
 def create_state(
@@ -88,7 +88,7 @@ def _derive_cipher(key: bytes, state: OAuthState) -> AESGCM:
 
 
 def encode_state(key: bytes, state: OAuthState) -> str:
-    """Encode and authenticate a state for the OAuth `state` parameter."""
+    """Encode a state, with its MAC, for the OAuth `state` parameter."""
     packed = msgspec.msgpack.encode(state)
     return encode_base64url(_compute_mac(key, b"state", packed) + packed)
 
@@ -130,13 +130,15 @@ def mark_completed(tx: Transaction, state: OAuthState) -> bool:
 async def delete_expired_states(view: StorageView, now: float) -> float:
     """Delete the records of logins whose state has expired. An expired state is rejected without them.
 
-    Return the next expiry.
+    Return the expiry time of the oldest remaining record, or infinity if there is none.
     """
     while expired_keys := [
-        state_key for state_key in view.walk(STATES, limit=PAGE_SIZE) if int(state_key.partition("/")[0], 16) <= now
+        state_key
+        for state_key in view.walk(STATE_PREFIX, limit=PAGE_SIZE)
+        if int(state_key.partition("/")[0], 16) <= now
     ]:
         with view.transaction() as tx:
             for state_key in expired_keys:
-                tx.delete(STATES + state_key)
+                tx.delete(STATE_PREFIX + state_key)
         await tx.commit()
-    return min((int(first.partition("/")[0], 16) for first in view.walk(STATES, limit=1)), default=math.inf)
+    return min((int(first.partition("/")[0], 16) for first in view.walk(STATE_PREFIX, limit=1)), default=math.inf)

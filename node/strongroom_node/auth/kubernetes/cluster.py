@@ -23,9 +23,13 @@ def build_client(config: Config, caller_token: str, namespace: Namespace) -> Kub
 
     Only a mount of the root namespace gets the pod's credentials: a tenant could send the pod's token to any host.
     """
-    may_use_pod = config.allow_local_ca_jwt and namespace.is_root
+    may_use_pod_credentials = config.allow_local_ca_jwt and namespace.is_root
     client = create_client(
-        config.host, config.ca_cert, config.token_reviewer_jwt, setting="token_reviewer_jwt", may_use_pod=may_use_pod
+        config.host,
+        config.ca_cert,
+        config.token_reviewer_jwt,
+        token_field="token_reviewer_jwt",
+        may_use_pod_credentials=may_use_pod_credentials,
     )
     return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER_TOKEN_SOURCE)
 

@@ -32,7 +32,7 @@ _log = structlog.get_logger("kubernetes")
 
 
 async def login(engine: KubernetesEngine, request: Request) -> Response | None:
-    """Validate the token locally, then with a TokenReview, so that the cheap checks reject first."""
+    """Validate the token locally, then with a TokenReview, so that an invalid token rarely costs an API call."""
     name, token = _require_field(request, "role"), _require_field(request, "jwt").strip()
     role = engine.get_role(name)
     if role is None:

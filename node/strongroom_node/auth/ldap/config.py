@@ -12,7 +12,7 @@ from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
 _METHOD_FIELDS: Final[dict[str, Field]] = {
@@ -56,7 +56,7 @@ async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
     config = await CONFIG.change(engine, request, update_config)
     warnings = (check_group_filter(config.settings), check_password_policy(engine.system, config.password_policy))
-    return build_empty_response("; ".join(filter(None, warnings))) if any(warnings) else None
+    return build_warning_response("; ".join(filter(None, warnings))) if any(warnings) else None
 
 
 PATHS = CONFIG.paths(

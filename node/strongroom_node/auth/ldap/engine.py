@@ -77,7 +77,7 @@ class LDAPEngine(Engine):
         return {records.prefix + key: mapping for key in keys if (mapping := records.get(self.view, key)) is not None}
 
     def get_mapping(self, records: Records[PolicyMapping], name: str) -> PolicyMapping | None:
-        """Return the mapping that reads and writes of this name refer to, or None."""
+        """Return the first mapping that `find_mappings` finds for this name, or None."""
         return next(iter(self.find_mappings(records, name).values()), None)
 
     @property

@@ -92,7 +92,7 @@ def _collect_policies(mappings: dict[str, PolicyMapping]) -> list[str]:
 
 
 def resolve_login_alias(request: Request) -> str:
-    """Return the username, by which user lockout counts failures. Return "" if it is invalid or too long."""
+    """Return the username under which user lockout counts failed logins. Return "" if it is invalid or too long."""
     username = str(request.fields.get("username", ""))
     return username.lower() if is_normalized_username(username) else ""
 

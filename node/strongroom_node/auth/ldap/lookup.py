@@ -11,7 +11,7 @@ from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
-from strongroom_node.sdk.ldap.settings import ALIASES, NO_GROUPS_FILTER, USER_FILTER, Settings
+from strongroom_node.sdk.ldap.settings import DEREF_ALIASES_VALUES, NO_GROUPS_FILTER, USER_FILTER, Settings
 from strongroom_node.sdk.names.validation import (
     is_normalized_username,
     list_equivalent_spellings,
@@ -58,17 +58,17 @@ def is_valid_username(username: str, settings: Settings) -> bool:
 
 
 async def authenticate(connection: Connection, config: Config, username: str, password: str) -> DirectoryUser | None:
-    """Authenticate a user. Return None for a wrong name or password, after the same number of requests for either.
+    """Authenticate a user. Return None for a wrong name or password; both take the same number of LDAP requests.
 
     Raises BadRequest if the directory rejects the configured settings, or DirectoryFailed.
     """
     settings = config.settings
     uses_search = settings.discoverdn or _has_bind_account(settings)
-    user_match = None
+    user_entry = None
     if uses_search:
         await bind_search_account(connection, config)
-        user_match = await _find_user(connection, settings, username)
-    dn = _build_bind_name(settings, username) if user_match is None else user_match.dn
+        user_entry = await _find_user(connection, settings, username)
+    dn = _build_bind_name(settings, username) if user_entry is None else user_entry.dn
     try:
         await connection.bind(dn, password)
     except DirectoryErrorResult as error:
@@ -77,24 +77,24 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         _log.warning("ldap user bind rejected", code=error.code)
         raise BadRequest(BIND_FAILED_MESSAGE) from None
     is_entry_optional = bool(settings.upndomain) and settings.userfilter == USER_FILTER
-    if uses_search and user_match is None and not is_entry_optional:
+    if uses_search and user_entry is None and not is_entry_optional:
         return None  # the bind only served to equalize timing
     if _has_bind_account(settings):
         await bind_search_account(connection, config)
-    elif user_match is None and settings.username_as_alias and not settings.upndomain:
-        user_match = Entry(dn, {})  # needs no search permission
-    user_match = user_match or await _find_user(connection, settings, username)
-    if user_match is None and is_entry_optional:
-        user_match = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
-    if user_match is None or _is_other_spelling_match(username, user_match.texts(settings.userattr)):
+    elif user_entry is None and settings.username_as_alias and not settings.upndomain:
+        user_entry = Entry(dn, {})  # needs no search permission
+    user_entry = user_entry or await _find_user(connection, settings, username)
+    if user_entry is None and is_entry_optional:
+        user_entry = Entry(dn, {})  # the bind by user principal name succeeded, and the group search uses that name
+    if user_entry is None or _is_other_spelling_match(username, user_entry.texts(settings.userattr)):
         return None
-    name, former_names = await _resolve_alias_names(connection, settings, user_match, username)
-    is_spelling_known = bool(user_match.texts(settings.userattr)) or settings.case_sensitive_names
+    name, former_names = await _resolve_alias_names(connection, settings, user_entry, username)
+    is_spelling_known = bool(user_entry.texts(settings.userattr)) or settings.case_sensitive_names
     spellings = () if is_spelling_known else await _list_folded_spellings(connection, settings, username)
     if settings.anonymous_group_search:
         await connection.bind_anonymously()
     return DirectoryUser(
-        name, await _list_groups(connection, settings, user_match.dn, username), former_names, spellings
+        name, await _list_groups(connection, settings, user_entry.dn, username), former_names, spellings
     )
 
 
@@ -183,14 +183,14 @@ async def _search_users(connection: Connection, settings: Settings, search_filte
         base=settings.userdn,
         filter=filters.encode(search_filter),
         attributes=[settings.userattr],
-        aliases=ALIASES[settings.dereference_aliases],
+        aliases=DEREF_ALIASES_VALUES[settings.dereference_aliases],
         entries_max=2,
     )
     try:
         return await connection.search(search)
     except DirectoryErrorResult as error:
         if error.code == _SIZE_LIMIT_EXCEEDED:
-            return [Entry("", {}), Entry("", {})]
+            return [Entry("", {}), Entry("", {})]  # placeholders for more than one match
         _log.warning("ldap user search rejected", code=error.code)
         return []
 
@@ -221,7 +221,7 @@ async def _resolve_alias_names(
         return names[0], ()
     # Users may be able to edit some of their attributes, so a value that looks like a DN could be another user's.
     is_dn = _RDN.match(names[0]) is not None
-    # Users who search as themselves may see no one else.
+    # Without a search account, the search runs as the user, who may be unable to see other users' entries.
     can_see_other_users = settings.discoverdn or _has_bind_account(settings)
     matching_entries = (
         []
@@ -258,7 +258,7 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
                     base=settings.groupdn,
                     filter=filters.encode(filters.fill(settings.groupfilter, {"UserDN": dn, "Username": username})),
                     attributes=[settings.groupattr],
-                    aliases=ALIASES[settings.dereference_aliases],
+                    aliases=DEREF_ALIASES_VALUES[settings.dereference_aliases],
                     page_size=max(settings.max_page_size, 0),
                 )
             )

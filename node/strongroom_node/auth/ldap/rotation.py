@@ -48,16 +48,17 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
     if config.password_policy:
         new_password = generate_policy_password(engine.system, config.password_policy)
 
-    async def change(connection: Connection) -> None:
+    async def set_new_password(connection: Connection) -> None:
         await connection.bind(account, current_password)
-        await engine.system.require_active()  # a new active node may rotate too, and would lack this password
+        # After a failover, the new active node may start its own rotation and would not have this password.
+        await engine.system.require_active()
         await change_password(connection, config.schema, dn, new_password)
 
     try:
         current_password, dn = await directory.run(lambda connection: _bind_and_find_account(connection, config))
         await _store_passwords(engine, config.settings.bindpass, current_password, new_password)
         try:
-            await directory.run(change, is_change=True)
+            await directory.run(set_new_password, is_write=True)
         except DirectoryErrorResult:
             await _store_passwords(engine, current_password, current_password, "")
             raise

@@ -139,7 +139,7 @@ async def _build_login(
 ) -> Login:
     """Build the login of an authenticated user.
 
-    Okta accepts both `ann` and `ann@example.com`. The alias is the full Okta username, so that both forms reach the
+    Okta accepts both `ann` and `ann@example.com`. The alias is the full Okta username, so that both forms map to the
     same entity and the same MFA enforcement.
     """
     account = transaction.details.user
@@ -189,7 +189,7 @@ PATHS = (
         },
         update=_log_in,
         unauthenticated=True,
-        where=Where.ACTIVE,  # a code works only once, and `verify` reads this node's memory
+        where=Where.ACTIVE,  # a TOTP code is single-use, and number challenges are held in this node's memory
         help="Log in with a username and password.",
     ),
     Path(

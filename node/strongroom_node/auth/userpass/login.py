@@ -71,7 +71,7 @@ async def renew(engine: UserpassEngine, request: Request) -> Response | None:
 
 
 def resolve_login_alias(request: Request) -> str:
-    """Return the username, by which user lockout counts failures."""
+    """Return the username under which user lockout counts failed logins."""
     return str(request.fields.get("username", ""))
 
 

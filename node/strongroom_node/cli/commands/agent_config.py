@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_client.common.files import write_atomically
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.request import clean_path
 from strongroom_client.settings import Settings
 from strongroom_node.cli.command import Command
@@ -69,7 +69,7 @@ def _generate_config(context: Context) -> int:
     settings = build_client_settings(context.flags, context.environment)
     home = context.environment.get("HOME") or Path.home()
     text = _CONFIG_TEMPLATE.format(
-        token_path=_quote_hcl(variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
+        token_path=_quote_hcl(get_variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
         address=_quote_hcl(settings.address),
         connection="".join(f"  {name} = {_quote_hcl(value)}\n" for name, value in _list_connection_settings(settings)),
         templates="".join(_build_templates(context)),

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_strings
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
@@ -85,7 +85,7 @@ ENABLE: Final = Command(
         Flag("local", "Mark the device as local. DR replication still copies it.", kind="bool"),
         Flag("path", "Path of the device; defaults to its type."),
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 DISABLE: Final = Command(
     "[options] PATH",

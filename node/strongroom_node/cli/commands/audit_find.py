@@ -52,7 +52,7 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
     total_bytes = remaining_bytes = 0
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            if total_bytes and not body["from"]:  # a start time ends the search at an unknown offset
+            if total_bytes and not body["from"]:  # with -from, the number of bytes to search is unknown
                 progress.show_bytes("Searching", total_bytes - remaining_bytes, total_bytes)
             else:
                 progress.show_count("Searching", len(entries), "entries")

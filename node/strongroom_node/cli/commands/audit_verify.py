@@ -1,4 +1,4 @@
-"""`audit verify`: check an audit log against its own hash chain and the chain links stored in the cluster."""
+"""`audit verify`: check an audit log's hash chain, and compare it with the hashes (links) stored in the cluster."""
 
 import os
 import time
@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from typing import IO, Any, Final
 
 from strongroom_node.audit.chain import verify_lines
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -16,12 +16,12 @@ from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 _ERROR_PREFIX: Final = "Error verifying the audit log"
-_WRITE_GRACE_SECONDS: Final = 0.5
+_PARTIAL_LINE_WAIT_SECONDS: Final = 0.5
 
 
 def _wait_for_line_end(partial_line: bytes, file: IO[bytes]) -> bytes:
     """Wait for the rest of an unterminated line. A reader of a live log can see part of a write in progress."""
-    time.sleep(_WRITE_GRACE_SECONDS)
+    time.sleep(_PARTIAL_LINE_WAIT_SECONDS)
     return partial_line + file.readline()
 
 
@@ -100,7 +100,7 @@ def _verify_log(context: Context) -> int:
 def _describe_missing_chains(context: Context, latest_links: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Yield a message for each chain of the same device and node that the files do not include.
 
-    A new chain starts when a device is enabled or a spool is lost.
+    A new chain starts when a device is enabled, or when a node loses its spool (its local queue of audit records).
     """
     sources = {(link["node"], link["device"]) for link in latest_links.values()}
     response = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
@@ -128,6 +128,6 @@ is the last record whose hash is stored in the cluster; each node stores its lat
         Flag("prefix", "The value of the audit device's prefix option."),
     ),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     argument_completion="files",
 )

@@ -20,7 +20,7 @@ LOCKOUT_FLAGS: Final = (
 ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
     MountKind(
         noun="auth method",
-        enabled_subject="{}",
+        enable_success_template="{}",
         enable_error_prefix="Error enabling {} auth",
         list_error_prefix="Error listing enabled authentications",
         api_path="sys/auth",
@@ -29,17 +29,17 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
         enable_flags=(TOKEN_TYPE,),
         tune_flags=(TOKEN_TYPE, *LOCKOUT_FLAGS),
     ),
-    enable="""Mounts an auth method.
+    enable_help="""Mounts an auth method.
 
     $ vault auth enable userpass
     $ vault auth enable -path=corp ldap""",
-    disable="""Unmounts an auth method and revokes every token it issued.
+    disable_help="""Unmounts an auth method and revokes every token it issued.
 
     $ vault auth disable userpass/""",
-    tune="""Changes the settings of a mounted auth method.
+    tune_help="""Changes the settings of a mounted auth method.
 
     $ vault auth tune -default-lease-ttl=1h userpass/""",
-    move="""Moves an auth method to another path, and revokes the tokens it issued.
+    move_help="""Moves an auth method to another path, and revokes the tokens it issued.
 
     $ vault auth move userpass/ people/""",
 )

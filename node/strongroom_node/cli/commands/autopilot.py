@@ -140,7 +140,7 @@ SET_CONFIG: Final = Command(
             "disable-upgrade-migration",
             "Autopilot does not perform upgrade migrations.",
             kind="*bool",
-            placeholder="ignored",
+            compatibility="ignored",
         ),
         Flag(
             "last-contact-threshold",

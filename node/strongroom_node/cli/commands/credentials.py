@@ -15,7 +15,7 @@ class LoginFailed(Exception):
 class LoginCredentials(NamedTuple):
     """The mount path and the values from the command line.
 
-    `prompt` prompts the user and is None in non-interactive mode; `print_note` prints a message.
+    `prompt` reads input without echo and is None in non-interactive mode; `print_note` prints a message.
     """
 
     path: str

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from strongroom_client.request import WARNING_HEADER, clean_path
 from strongroom_client.response import ResponseEnvelope
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
@@ -164,7 +164,7 @@ def _unwrap_response(context: Context) -> int:
 SNAPSHOT_ID: Final = Flag(
     "snapshot-id",
     "Individual paths cannot be read from a snapshot; restore the whole snapshot.",
-    placeholder="unsupported",
+    compatibility="unsupported",
 )
 READ: Final = Command(
     "[options] PATH [K=V...]",
@@ -174,7 +174,7 @@ READ: Final = Command(
     _read_path,
     flags=(*OUTPUT, SNAPSHOT_ID),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     argument_completion="paths",
 )
 WRITE: Final = Command(
@@ -190,7 +190,7 @@ and "-" alone are JSON objects. Escape a literal leading "@" with a backslash.
     _write_path,
     flags=(*OUTPUT, FORCE),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     argument_completion="paths",
 )
 PATCH: Final = WRITE._replace(
@@ -207,7 +207,7 @@ DELETE: Final = Command(
     _delete_path,
     flags=OUTPUT,
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     argument_completion="paths",
 )
 LIST: Final = Command(

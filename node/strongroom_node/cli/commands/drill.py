@@ -12,9 +12,9 @@ from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
+from strongroom_node.cli.drill.addresses import find_reachable_standbys, is_active_node
 from strongroom_node.cli.drill.load import REQUEST_TIMEOUT_SECONDS, LoadGenerator
 from strongroom_node.cli.drill.report import build_report, format_report
-from strongroom_node.cli.drill.route import find_reachable_standbys, is_active_node
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
@@ -27,8 +27,8 @@ POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0
 """Timeout of one status poll. It is short, because a load balancer may route a poll to the unresponsive node."""
 
-SETTLE_SECONDS: Final = 2.0
-"""How long the load continues after the fault, to catch a second election when the drilled node rejoins."""
+LOAD_AFTER_FAULT_SECONDS: Final = 2.0
+"""How long the load continues after the fault, to catch a second election when the former active node rejoins."""
 
 RECOVERY_SECONDS_MAX: Final = 20.0
 """Maximum wait for the cluster to serve again after the fault: several elections at the slowest Raft timings."""
@@ -195,18 +195,18 @@ def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: LoadGene
     pollers = itertools.cycle([client.with_settings(timeout_seconds=POLL_TIMEOUT_SECONDS) for client in clients])
     fault_time = load.start_time + drill["warmup_seconds"]
     resume_time = fault_time + drill["seconds"]
-    settle_time = resume_time + SETTLE_SECONDS
+    load_end_time = resume_time + LOAD_AFTER_FAULT_SECONDS
     while (now := time.monotonic()) < resume_time + RECOVERY_SECONDS_MAX:
         phase = (
             "Warming up" if now < fault_time else "Active node is not responding" if now < resume_time else "Recovering"
         )
-        progress.show_bar(phase, (now - load.start_time) / (settle_time - load.start_time))
+        progress.show_bar(phase, (now - load.start_time) / (load_end_time - load.start_time))
         if not load.acknowledged and any(sample.failure == "403" for sample in load.writes):
             raise CommandFailed(f"Drill cancelled: the token cannot write to the mount. It needs:\n\n{POLICY}")
         if drill["state"] == "running":
             drill = _poll_drill(next(pollers), drill)
-            settle_time = max(settle_time, now + SETTLE_SECONDS)
-        elif drill["state"] == "aborted" or (now >= settle_time and load.has_recovered(resume_time)):
+            load_end_time = max(load_end_time, now + LOAD_AFTER_FAULT_SECONDS)
+        elif drill["state"] == "aborted" or (now >= load_end_time and load.has_recovered(resume_time)):
             break
         time.sleep(POLL_INTERVAL_SECONDS)
     return drill

@@ -29,7 +29,7 @@ RETRIES_MAX: Final = 120
 """Consecutive failures before the command gives up: a minute, which covers a failover or a restart."""
 
 _POSITION_HEADER: Final = "X-Strongroom-Event-Position"
-_FINAL_CLOSE_CODES: Final = frozenset({4403, 4410})
+_NON_RETRYABLE_CLOSE_CODES: Final = frozenset({4403, 4410})
 """WebSocket close codes that allow no retry: the token lost access, or the server cannot resume from the position."""
 
 _READ_BYTES: Final = 64 << 10
@@ -40,7 +40,7 @@ class _SubscriptionInterrupted(Exception):
 
 
 class _Subscriber:
-    """A subscriber that tracks the position of the last event or ping, so that a new connection resumes there."""
+    """A subscriber that tracks its position (the event ID in the last event or ping), to resume after a disconnect."""
 
     def __init__(self, client: SyncClient, event_type: str, query: dict[str, str], position: str) -> None:
         self.position = position
@@ -88,7 +88,7 @@ class _Subscriber:
                 elif isinstance(event, websocket_events.CloseConnection):
                     _send_control_frame(sock, websocket, websocket_events.CloseConnection(1000))
                     reason = event.reason or "the connection was closed"
-                    if event.code in _FINAL_CLOSE_CODES:
+                    if event.code in _NON_RETRYABLE_CLOSE_CODES:
                         raise CommandFailed(f"The subscription has ended: {reason}")
                     raise _SubscriptionInterrupted(reason)
 

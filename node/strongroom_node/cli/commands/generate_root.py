@@ -46,7 +46,7 @@ command or you are executing outside of a terminal (tty). If you want to pipe
 the value, pass "-" as the argument to read from stdin. The raw error was:  {error}"""
 
 
-def _select_path(context: Context) -> str:
+def _select_api_path(context: Context) -> str:
     """Return the API path for the requested kind of token."""
     if context.flags.get_bool("dr-token"):
         return "sys/replication/dr/secondary/generate-operation-token"
@@ -60,7 +60,7 @@ def _run_generate_root(context: Context) -> int:
     if flags.get_string("decode"):
         return _print_decoded_token(context)
     if flags.get_bool("cancel"):
-        context.call("Error canceling root token generation", "DELETE", f"{_select_path(context)}/attempt")
+        context.call("Error canceling root token generation", "DELETE", f"{_select_api_path(context)}/attempt")
         context.streams.print_line("Success! Root token generation canceled (if it was started)")
         return OK
     if flags.get_bool("init"):
@@ -71,7 +71,7 @@ def _run_generate_root(context: Context) -> int:
 
 
 def _read_attempt(context: Context) -> Body:
-    return context.call("Error getting root generation status", "GET", f"{_select_path(context)}/attempt").data()
+    return context.call("Error getting root generation status", "GET", f"{_select_api_path(context)}/attempt").data()
 
 
 def _generate_otp(context: Context) -> int:
@@ -122,7 +122,9 @@ def _start_attempt(context: Context) -> int:
     body: Body = {"otp": flags.get_string("otp")}
     if flags.get_string("pgp-key"):
         body = {"pgp_key": read_key("pgp-key", flags.get_string("pgp-key"))}
-    status = context.call("Error initializing root generation", "PUT", f"{_select_path(context)}/attempt", body).data()
+    status = context.call(
+        "Error initializing root generation", "PUT", f"{_select_api_path(context)}/attempt", body
+    ).data()
     if context.format == "table" and status.get("otp"):
         context.streams.print_stderr(wrap_text(OTP_GENERATED_NOTICE, 0))
     return _print_status(context, status)
@@ -142,7 +144,7 @@ def _submit_share(context: Context) -> int:
         raise UsageFailed("Missing nonce value: specify it with the -nonce flag")
     body = {"key": key, "nonce": nonce}
     return _print_status(
-        context, context.call("Error posting unseal key", "PUT", f"{_select_path(context)}/update", body).data()
+        context, context.call("Error posting unseal key", "PUT", f"{_select_api_path(context)}/update", body).data()
     )
 
 

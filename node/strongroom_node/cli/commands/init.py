@@ -155,9 +155,9 @@ With an auto-unseal seal the shares are recovery keys.
             "consul-auto",
             "Nodes are not discovered through Consul; pass one node's address with -address.",
             kind="bool",
-            placeholder="unsupported",
+            compatibility="unsupported",
         ),
-        Flag("consul-service", "It applies only to -consul-auto.", placeholder="ignored"),
+        Flag("consul-service", "It applies only to -consul-auto.", compatibility="ignored"),
         Flag(
             "key-shares",
             "Number of unseal key shares to generate.",

@@ -32,9 +32,9 @@ def _print_key_status(context: Context, status: Body) -> int:
 
 def _format_timestamp(text: str) -> str:
     """Convert an RFC 3339 timestamp to Go's RFC 822 layout: "23 Nov 26 19:29 UTC"."""
-    seconds, _, _ = text.partition(".")
+    without_fraction, _, _ = text.partition(".")
     try:
-        parsed = datetime.strptime(seconds.removesuffix("Z") + "+0000", "%Y-%m-%dT%H:%M:%S%z")
+        parsed = datetime.strptime(without_fraction.removesuffix("Z") + "+0000", "%Y-%m-%dT%H:%M:%S%z")
     except ValueError:
         return text
     return parsed.strftime("%d %b %y %H:%M UTC")

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_client.response import Body, ResponseEnvelope, sort_keys
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.data import fetch_and_print_keys, print_write_response
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve_kv_path
 from strongroom_node.cli.context import Context
@@ -23,7 +23,7 @@ from strongroom_node.cli.output import (
 _SECTION: Final = "Common Options"
 
 
-def print_block(context: Context, title: str, data: Body) -> None:
+def print_titled_table(context: Context, title: str, data: Body) -> None:
     """Print a dict as a table under a title."""
     context.streams.print_line(format_map_banner(title, data))
     rows = [
@@ -71,7 +71,7 @@ def _print_unversioned(context: Context, secret: ResponseEnvelope) -> int:
     if context.flags.get_string("field") or context.format != "table":
         return print_secret(context, secret)
     print_warnings(context, secret.warnings)
-    print_block(context, "Data", secret.data or {})
+    print_titled_table(context, "Data", secret.data or {})
     return OK
 
 
@@ -88,10 +88,10 @@ def _print_versioned(context: Context, path: str, secret: ResponseEnvelope) -> i
     print_path(context, "Secret Path", path)
     metadata = body.get("metadata")
     if isinstance(metadata, dict):
-        print_block(context, "Metadata", metadata)
+        print_titled_table(context, "Metadata", metadata)
         context.streams.print_line()
     if isinstance(data, dict):
-        print_block(context, "Data", data)
+        print_titled_table(context, "Data", data)
     return OK
 
 
@@ -118,7 +118,7 @@ def _write_version(context: Context, kv: KVPath, body: Body) -> int:
         response = context.call(f"Error writing data to {path}", "PUT", path, body)
     except CommandFailed as error:
         raise _add_version_to_cas_error(context, kv, error) from error.__cause__
-    return print_version(context, path, response.envelope())
+    return print_versioned_write_response(context, path, response.envelope())
 
 
 def _add_version_to_cas_error(context: Context, kv: KVPath, error: CommandFailed) -> CommandFailed:
@@ -134,7 +134,7 @@ def _add_version_to_cas_error(context: Context, kv: KVPath, error: CommandFailed
     )
 
 
-def print_version(context: Context, path: str, secret: ResponseEnvelope | None) -> int:
+def print_versioned_write_response(context: Context, path: str, secret: ResponseEnvelope | None) -> int:
     """Print the response to a versioned write: the path and the version's metadata."""
     if secret is None:
         return print_write_response(context, None, path)
@@ -143,7 +143,7 @@ def print_version(context: Context, path: str, secret: ResponseEnvelope | None) 
         return print_secret(context, secret)
     print_warnings(context, secret.warnings)
     print_path(context, "Secret Path", path)
-    print_block(context, "Metadata", secret.data or {})
+    print_titled_table(context, "Metadata", secret.data or {})
     return OK
 
 
@@ -176,7 +176,7 @@ def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_patch_only
         if error.is_not_found:
             return report_no_value(context, path)
         raise _add_version_to_cas_error(context, kv, error) from error.__cause__
-    return print_version(context, path, response.envelope())
+    return print_versioned_write_response(context, path, response.envelope())
 
 
 def read_version_for_update(context: Context, path: str, version: int = 0) -> ResponseEnvelope | None:
@@ -249,7 +249,7 @@ PUT: Final = Command(
         MOUNT,
     ),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     needs_data=True,
     argument_completion="paths",
 )
@@ -273,7 +273,7 @@ PATCH: Final = Command(
         Flag("remove-data", "A field to remove. May be repeated.", kind="strings", section=_SECTION),
     ),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     needs_data=True,
     argument_completion="paths",
 )

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.kv_path import prepend_mount
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -74,5 +74,5 @@ and never searches values. The exit code is 2 if nothing matches.
         Flag("path", "Search only this mount or folder."),
         Flag("where", "KEY=VALUE that the custom metadata must contain. May be repeated.", kind="key=value"),
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )

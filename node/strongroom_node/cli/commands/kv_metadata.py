@@ -7,7 +7,7 @@ from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.data import print_delete_response, print_write_response
-from strongroom_node.cli.commands.kv import print_block, print_path
+from strongroom_node.cli.commands.kv import print_path, print_titled_table
 from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -43,16 +43,16 @@ def _get_metadata(context: Context) -> int:
     data = dict(secret.data or {})
     versions = data.pop("versions", None)
     print_path(context, "Metadata Path", path)
-    print_block(context, "Metadata", data)
+    print_titled_table(context, "Metadata", data)
     versions_by_number = versions if isinstance(versions, dict) else {}
     for number in sorted(versions_by_number, key=lambda text: (len(text), text)):
         context.streams.print_line()
-        print_block(context, f"Version {number}", _format_authors(versions_by_number[number]))
+        print_titled_table(context, f"Version {number}", _format_version_metadata(versions_by_number[number]))
     return OK
 
 
-def _format_authors(version: Body) -> Body:
-    """Return a version's metadata with each map, such as `created_by`, as one line of JSON, as in Vault's CLI."""
+def _format_version_metadata(version: Body) -> Body:
+    """Format each map in a version's metadata, such as `created_by`, as one line of JSON, like Vault's CLI."""
     return {
         name: write_json(dict(sorted(value.items()))) if isinstance(value, dict) else value
         for name, value in version.items()

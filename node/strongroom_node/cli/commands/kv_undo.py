@@ -52,7 +52,7 @@ def _undo_changes(context: Context) -> int:
             f"Nothing was changed, because {reason}. To apply as many changes as possible, add -partial."
         )
     if is_table:
-        context.streams.print_line(_format_conclusion(result, is_applied=is_applied))
+        context.streams.print_line(_format_summary(result, is_applied=is_applied))
     return PENDING if plan["changes"] and not is_applied else OK
 
 
@@ -79,7 +79,7 @@ def _send_request(
         return response.data(), response.json().get("warnings") or []
     query = {name: "true" if value is True else value for name, value in fields.items() if value}
     client = context.create_client()
-    if (namespace := client.settings.namespace.strip("/")) not in {"", "root"}:  # only root accepts a snapshot
+    if (namespace := client.settings.namespace.strip("/")) not in {"", "root"}:  # snapshots go to the root namespace
         query["path"] = f"{namespace}/{fields['path'].removeprefix('/')}"
         client = SyncClient(client.settings._replace(namespace=""), client.token, is_dry_run=client.is_dry_run)
     try:
@@ -125,7 +125,7 @@ def _describe_change(change: dict[str, Any]) -> str:
     return ", then ".join(steps)
 
 
-def _format_conclusion(result: dict[str, Any], *, is_applied: bool) -> str:
+def _format_summary(result: dict[str, Any], *, is_applied: bool) -> str:
     skipped_note = f" Skipped {format_count(result['problem_count'], 'problem')}." if result["problem_count"] else ""
     if is_applied:
         return f"Success! Changed {format_count(len(result['changes']), 'secret')}.{skipped_note}"

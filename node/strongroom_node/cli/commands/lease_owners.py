@@ -1,4 +1,7 @@
-"""`lease owners` and `lease revoke-owner`."""
+"""`lease owners` and `lease revoke-owner`.
+
+An owner is the application that holds a lease, identified by the entity, auth mount and role of its token.
+"""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -50,7 +53,7 @@ def _warn_of_denied_leases(context: Context, count: int) -> None:
 
 
 def _fetch_owners(context: Context) -> list[dict[str, Any]]:
-    """Return the owners with their counts added up over all pages, those with the most leases first."""
+    """Return the owners with their counts summed over all pages, in descending order of lease count."""
     owners: dict[str, dict[str, Any]] = {}
     for page in _fetch_pages(context, "sys/leases/owners", {"list": "true"}):
         for owner_id, owner in page.get("key_info", {}).items():

@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.errors import ClientError
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import DryRun, SyncClient
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands import login_mfa
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 from strongroom_node.cli.commands.login_methods import METHODS
@@ -115,7 +115,7 @@ def _store_token(context: Context, secret: ResponseEnvelope) -> bool:
             f"Error storing token: {error}\n\n{wrap_text(STORE_FAILED_NOTICE + token_notice, 0)}\n"
         )
         return False
-    if variable(context.environment, "TOKEN"):
+    if get_variable(context.environment, "TOKEN"):
         context.streams.print_stderr(wrap_text(TOKEN_VARIABLE_WARNING, 0) + "\n")
     return True
 
@@ -157,5 +157,5 @@ not echoed. Other methods take key=value arguments.
         Flag("path", "Mount path of the auth method; defaults to its type."),
         Flag("token-only", "Print only the token, and do not store it.", kind="bool"),
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )

@@ -267,8 +267,8 @@ Configuration:
       A service account's JSON key; Application Default Credentials by default.
 
   service_account=<string>
-      The account to log in as; by default, that of the credentials. They need
-      iam.serviceAccounts.signJwt on it.
+      The account to log in as; by default, the credentials' own account. The
+      credentials need iam.serviceAccounts.signJwt on the account.
 
   jwt_exp=<duration>
       The lifetime of the JWT; 15m by default.

@@ -27,7 +27,7 @@ def complete_mfa(
     requirement = (secret.auth or {}).get("mfa_requirement")
     if not isinstance(requirement, dict):
         return secret
-    payload = _prompt_for_passcodes(context, _select_sole_methods(requirement), prompt_hidden)
+    payload = _prompt_for_passcodes(context, _select_unambiguous_methods(requirement), prompt_hidden)
     if not payload:
         context.streams.print_stderr(wrap_text(MFA_REQUIRED_NOTICE, 0) + "\n")
         return secret
@@ -61,7 +61,7 @@ def requires_mfa(secret: ResponseEnvelope) -> bool:
     return bool((secret.auth or {}).get("mfa_requirement"))
 
 
-def _select_sole_methods(requirement: dict[str, Any]) -> list[dict[str, Any]]:
+def _select_unambiguous_methods(requirement: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the only method of each constraint, or an empty list if any constraint offers a choice."""
     constraints = requirement.get("mfa_constraints")
     choices = (

@@ -39,7 +39,7 @@ _PAGE_TEMPLATE: Final = "<!doctype html><meta charset=utf-8><title>Login</title>
 
 
 class _CallbackListener(ThreadingMixIn, TCPServer):
-    """A listener for the one callback that carries `state`. Other requests are rejected and cannot block it."""
+    """A listener for the callback with the expected `state`. Other requests are rejected and cannot block the login."""
 
     allow_reuse_address = True
     daemon_threads = True
@@ -130,7 +130,7 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
         origin = f"{values.get('callbackmethod') or 'http'}://{values.get('callbackhost') or 'localhost'}"
         redirect_uri = f"{origin}:{values.get('callbackport') or listener.server_address[1]}{CALLBACK_PATH}"
         data = _start_login(client, credentials, redirect_uri, nonce)
-        if data.get("user_code"):  # a role with the device flow, which needs nothing else from the user
+        if data.get("user_code"):  # the role uses the device flow, which needs no callback listener
             listener.server_close()  # other users of this host may need the port
             return _poll_for_login(client, credentials, data, nonce)
         if data.get("state"):
@@ -142,7 +142,7 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
 
 
 def _build_server_callback_uri(client: SyncClient, credentials: LoginCredentials) -> str:
-    """Return the server's callback URL. Its path has the namespace, as a browser sends no namespace header."""
+    """Return the server's callback URL. The namespace is in the path, as a browser sends no namespace header."""
     values = credentials.values
     server = urlsplit(client.settings.address)
     host = values.get("callbackhost") or server.hostname or "localhost"
@@ -216,5 +216,5 @@ def _open_browser(url: str, credentials: LoginCredentials) -> bool:
     if program is None:
         return False
     file_actions = [(os.POSIX_SPAWN_OPEN, descriptor, os.devnull, os.O_RDWR, 0) for descriptor in (0, 1, 2)]
-    os.posix_spawn(program, [program, url], os.environ, file_actions=file_actions)  # it may outlive this program
+    os.posix_spawn(program, [program, url], os.environ, file_actions=file_actions)  # the browser may outlive the CLI
     return True

@@ -55,7 +55,7 @@ def _list_members(context: Context) -> int:
     rows = [
         ["" if node.get(key) is None else format_go_value(node[key]) for key in columns.values()] for node in members
     ]
-    if any("disk_status" in node for node in members):  # Vault and earlier releases report neither
+    if any("disk_status" in node for node in members):  # Vault and earlier releases report neither disk nor lag
         columns |= {"Disk": "", "Lag": ""}
         rows = [[*row, _format_disk(node), _format_lag(node)] for row, node in zip(rows, members, strict=True)]
     context.streams.print_table(list(columns), rows)

@@ -72,7 +72,7 @@ a single-node cluster, which other nodes join with empty data directories.""",
     _run_migrate,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings"),
-        Flag("log-level", "The command prints only warnings and its result.", placeholder="ignored"),
+        Flag("log-level", "The command prints only warnings and its result.", compatibility="ignored"),
         Flag("max-parallel", "Accepted for compatibility; the copy is sequential.", default="10"),
         Flag("reset", "Accepted for compatibility; there is no lock to reset.", kind="bool"),
         Flag("start", "Not supported: a migration is atomic and cannot be resumed."),

@@ -25,10 +25,10 @@ DETAILED: Final = Flag("detailed", "Print detailed information.", kind="bool", v
 
 
 class MountKind(NamedTuple):
-    """A kind of mount, with Vault's messages for it. `{}` in a message names the mount's type, such as `kv`."""
+    """Secrets engine or auth method, with Vault's messages. `{}` in a message is the mount's type, such as `kv`."""
 
     noun: str
-    enabled_subject: str
+    enable_success_template: str
     """The template of the phrase after "Success! Enabled", such as `the {}`."""
     enable_error_prefix: str
     list_error_prefix: str
@@ -42,8 +42,8 @@ class MountKind(NamedTuple):
     def enable(self, context: Context) -> int:
         """Run `enable`."""
         flags = context.flags
-        kind = context.arguments[0].strip()
-        name = flags.get_string("plugin-name") if kind == "plugin" else kind
+        mount_type = context.arguments[0].strip()
+        name = flags.get_string("plugin-name") if mount_type == "plugin" else mount_type
         path = (flags.get_string("path").strip("/") or name) + "/"
         body = {
             "type": name,
@@ -55,10 +55,10 @@ class MountKind(NamedTuple):
             "options": build_mount_options(context),
         }
         print_response_warnings(
-            context, context.call(self.enable_error_prefix.format(kind), "POST", f"{self.api_path}/{path}", body)
+            context, context.call(self.enable_error_prefix.format(mount_type), "POST", f"{self.api_path}/{path}", body)
         )
-        subject = f"{kind} plugin" if kind == "plugin" else f"{kind} {self.noun}"
-        context.streams.print_line(f"Success! Enabled {self.enabled_subject.format(subject)} at: {path}")
+        subject = f"{mount_type} plugin" if mount_type == "plugin" else f"{mount_type} {self.noun}"
+        context.streams.print_line(f"Success! Enabled {self.enable_success_template.format(subject)} at: {path}")
         return OK
 
     def disable(self, context: Context) -> int:
@@ -98,19 +98,26 @@ class MountKind(NamedTuple):
         return move_mount(context, self.noun, self.prefix)
 
 
-def build_mount_commands(kind: MountKind, enable: str, disable: str, tune: str, move: str) -> tuple[Command, ...]:
-    """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind. The strings are help texts."""
+def build_mount_commands(
+    kind: MountKind, enable_help: str, disable_help: str, tune_help: str, move_help: str
+) -> tuple[Command, ...]:
+    """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind of mount."""
     shared_flags = declare_tune_flags(kind.noun.split()[-1])
 
-    def build_command(usage: str, text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
-        return Command(f"[options] {usage}", text, run, flags, arguments_min=1, arguments_max=1)
+    def build_command(usage: str, help_text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
+        return Command(f"[options] {usage}", help_text, run, flags, arguments_min=1, arguments_max=1)
 
     return (
         build_command(
-            "TYPE", enable, kind.enable, *shared_flags, *declare_enable_flags(kind.noun.split()[-1]), *kind.enable_flags
+            "TYPE",
+            enable_help,
+            kind.enable,
+            *shared_flags,
+            *declare_enable_flags(kind.noun.split()[-1]),
+            *kind.enable_flags,
         ),
-        build_command("PATH", disable, kind.disable),
+        build_command("PATH", disable_help, kind.disable),
         Command("[options]", f"Lists the mounted {kind.noun}s.", kind.list, flags=(FORMAT, DETAILED)),
-        build_command("PATH", tune, kind.tune, *shared_flags, *kind.tune_flags),
-        Command("[options] SOURCE DESTINATION", move, kind.move, arguments_min=2, arguments_max=2),
+        build_command("PATH", tune_help, kind.tune, *shared_flags, *kind.tune_flags),
+        Command("[options] SOURCE DESTINATION", move_help, kind.move, arguments_min=2, arguments_max=2),
     )

@@ -30,7 +30,7 @@ MOUNT_FIELD_DEFAULTS: Final[Body] = {
     "deprecation_status": "",
 }
 MOVE_POLL_INTERVAL_SECONDS: Final = 0.5
-_LIST_FLAGS: Final = (
+_REPEATABLE_FLAGS: Final = (
     ("audit-non-hmac-request-keys", "audit_non_hmac_request_keys", "A request key that audit devices do not HMAC."),
     ("audit-non-hmac-response-keys", "audit_non_hmac_response_keys", "A response key that audit devices do not HMAC."),
     ("passthrough-request-headers", "passthrough_request_headers", "A request header to pass through to the mount."),
@@ -41,7 +41,7 @@ _LIST_FLAGS: Final = (
 def declare_tune_flags(noun: str) -> tuple[Flag, ...]:
     """Return the flags that `enable` and `tune` share."""
     return (
-        *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _LIST_FLAGS),
+        *(Flag(name, f"{text} May be repeated.", kind="strings") for name, _, text in _REPEATABLE_FLAGS),
         Flag("default-lease-ttl", f"The default TTL of the {noun}'s leases.", kind="duration"),
         Flag("description", f"Description of the {noun}."),
         Flag(
@@ -89,7 +89,7 @@ def build_enable_config(context: Context) -> Body:
         "max_lease_ttl": format_duration(flags.get_int("max-lease-ttl")),
         "force_no_cache": flags.get_bool("force-no-cache"),
     }
-    return config | _collect_list_flags(context) | _collect_settings(context)
+    return config | _collect_repeatable_flags(context) | _collect_settings(context)
 
 
 def build_tune_body(context: Context) -> Body:
@@ -100,7 +100,7 @@ def build_tune_body(context: Context) -> Body:
     if flags.is_provided("description"):
         body["description"] = flags.get_string("description")
     body |= {"max_lease_ttl": _format_ttl_flag(context, "max-lease-ttl"), "force_no_cache": False}
-    body |= _collect_list_flags(context) | _collect_settings(context)
+    body |= _collect_repeatable_flags(context) | _collect_settings(context)
     lockout = _collect_lockout_flags(context)
     return {**body, "user_lockout_config": lockout} if lockout else body
 
@@ -112,8 +112,8 @@ def _format_ttl_flag(context: Context, name: str) -> str:
     return "system" if ttl_nanoseconds == -1 * SECOND else format_duration(ttl_nanoseconds)
 
 
-def _collect_list_flags(context: Context) -> Body:
-    return {key: context.flags.get_list(name) for name, key, _ in _LIST_FLAGS if context.flags.is_provided(name)}
+def _collect_repeatable_flags(context: Context) -> Body:
+    return {key: context.flags.get_list(name) for name, key, _ in _REPEATABLE_FLAGS if context.flags.is_provided(name)}
 
 
 def _collect_settings(context: Context) -> Body:
@@ -165,9 +165,9 @@ def _order_mount_keys(mount: Body) -> Body:
     return ordered_mount
 
 
-def format_ttl_cell(config: Any, key: str, kind: str) -> str:
+def format_ttl_cell(config: Any, key: str, mount_type: str) -> str:
     """Format a mount's TTL for a table: seconds, `system` for zero, or `n/a` for mounts without leases."""
-    if kind in {"system", "cubbyhole"}:
+    if mount_type in {"system", "cubbyhole"}:
         return "n/a"
     value = config.get(key) if isinstance(config, dict) else None
     if not isinstance(value, int) or value == 0:
@@ -187,11 +187,14 @@ def build_mounts_table(
     for path, mount in mounts.items():
         config = mount.get("config")
         settings = config if isinstance(config, dict) else {}
-        kind = str(mount.get("type") or "")
-        if kind == "plugin":
-            kind = str(settings.get("plugin_name") or kind)
-        row = [path, kind, format_go_value(mount.get("accessor", ""))]
-        row += [format_ttl_cell(settings, "default_lease_ttl", kind), format_ttl_cell(settings, "max_lease_ttl", kind)]
+        mount_type = str(mount.get("type") or "")
+        if mount_type == "plugin":
+            mount_type = str(settings.get("plugin_name") or mount_type)
+        row = [path, mount_type, format_go_value(mount.get("accessor", ""))]
+        row += [
+            format_ttl_cell(settings, "default_lease_ttl", mount_type),
+            format_ttl_cell(settings, "max_lease_ttl", mount_type),
+        ]
         row.append(
             format_go_value(settings.get("token_type", "") if has_token_type else settings.get("force_no_cache", False))
         )

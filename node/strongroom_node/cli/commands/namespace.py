@@ -38,7 +38,7 @@ def _enter_namespace(context: Context, path: str) -> Context:
     return context._replace(flags=context.flags.override("namespace", namespace))
 
 
-def _enter_parent(context: Context) -> tuple[Context, str]:
+def _enter_parent_namespace(context: Context) -> tuple[Context, str]:
     """Split the namespace path in the argument: return a context for its parent, and its last segment."""
     parent, _, name = clean_path(context.arguments[0]).rpartition("/")
     if not name:
@@ -47,41 +47,41 @@ def _enter_parent(context: Context) -> tuple[Context, str]:
 
 
 def _create_namespace(context: Context) -> int:
-    context, path = _enter_parent(context)
+    context, name = _enter_parent_namespace(context)
     body = {"custom_metadata": context.flags.get_pairs("custom-metadata")}
-    response = context.call("Error creating namespace", "PUT", f"sys/namespaces/{path}", body)
+    response = context.call("Error creating namespace", "PUT", f"sys/namespaces/{name}", body)
     secret = response.envelope()
     if secret is None or secret.data is None:
-        secret = context.call("Error reading namespace", "GET", f"sys/namespaces/{path}").envelope()
+        secret = context.call("Error reading namespace", "GET", f"sys/namespaces/{name}").envelope()
     return print_secret(context, secret)
 
 
 def _patch_namespace(context: Context) -> int:
-    context, path = _enter_parent(context)
+    context, name = _enter_parent_namespace(context)
     metadata: dict[str, str | None] = {**context.flags.get_pairs("custom-metadata")}
     metadata.update(dict.fromkeys(context.flags.get_list("remove-custom-metadata")))
     response = context.call(
-        "Error patching namespace", "PATCH", f"sys/namespaces/{path}", {"custom_metadata": metadata}
+        "Error patching namespace", "PATCH", f"sys/namespaces/{name}", {"custom_metadata": metadata}
     )
     return print_secret(context, response.envelope())
 
 
 def _delete_namespace(context: Context) -> int:
     path = clean_path(context.arguments[0]) + "/"
-    context, name = _enter_parent(context)
+    context, name = _enter_parent_namespace(context)
     query: Query = {"force": "true"} if context.flags.get_bool("force") else {}
     url = f"sys/namespaces/{name}/"
     secret = context.call("Error deleting namespace", "DELETE", url, query=query, not_found_ok=True).envelope()
     if secret is not None and secret.warnings:
         print_warnings(context, secret.warnings)
-    elif secret is not None and secret.data and (deletion_status := _describe_deletion(context, url)):
+    elif secret is not None and secret.data and (deletion_status := _describe_pending_deletion(context, url)):
         context.streams.print_line(f"Deletion of the namespace {path} has started, and continues{deletion_status}.")
     else:
         context.streams.print_line(f"Success! Namespace deleted at: {path}")
     return OK
 
 
-def _describe_deletion(context: Context, url: str) -> str:
+def _describe_pending_deletion(context: Context, url: str) -> str:
     """Return the message suffix that describes a deletion in progress, or "" if the deletion is complete."""
     try:
         data = context.call("Error reading namespace", "GET", url, not_found_ok=True).data()
@@ -132,7 +132,7 @@ def _format_usage(usage: dict[str, int], key: str) -> str:
 
 
 def _set_limits(context: Context) -> int:
-    context, name = _enter_parent(context)
+    context, name = _enter_parent_namespace(context)
     url = f"sys/quotas/namespace/{name}"
     limits = {
         flag.name.replace("-", "_"): _parse_limit(flag.name, text)
@@ -155,8 +155,8 @@ def _parse_limit(name: str, text: str) -> int:
 
 
 def _look_up_namespace(context: Context) -> int:
-    context, path = _enter_parent(context)
-    secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{path}", not_found_ok=True).envelope()
+    context, name = _enter_parent_namespace(context)
+    secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{name}", not_found_ok=True).envelope()
     if secret is None or secret.data is None:
         raise CommandFailed("Namespace not found")
     return print_secret(context, secret)

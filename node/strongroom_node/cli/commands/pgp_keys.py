@@ -10,9 +10,9 @@ KEY_BYTES_MAX = 1024 * 1024
 ARMOR_HEADER = b"-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
-def read_keys(flag: str, texts: Sequence[str]) -> list[str]:
+def read_keys(flag: str, flag_values: Sequence[str]) -> list[str]:
     """Return, as base64, every key named by a repeatable, comma-separated flag. Raises UsageFailed."""
-    names = [name.strip() for text in texts for name in text.split(",")]
+    names = [name.strip() for value in flag_values for name in value.split(",")]
     return [read_key(flag, name) for name in names if name]
 
 

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -30,7 +30,7 @@ _CRITERIA: Final = (
     ),
     (Flag("path_match", "Require the parent in the CA chain.", "bool"), "path_match"),
 )
-"""The flags of `list-intermediates`, each with the result of `verify-sign` that it requires."""
+"""The flags of `list-intermediates`, each with the `verify-sign` check that must pass if the flag is true."""
 
 
 def _read_issuer(context: Context, path: str) -> dict[str, Any]:
@@ -134,8 +134,8 @@ def _reissue_intermediate(context: Context) -> int:
     )
 
 
-def _read_constraints(certificate: Any) -> dict[str, Any]:
-    """Return a CA's name and path length constraints as request fields, so that its successor is no less restricted."""
+def _derive_constraint_fields(certificate: Any) -> dict[str, Any]:
+    """Return a CA's name constraints and path length limit as request fields, so that the reissued CA keeps them."""
     from cryptography import x509
 
     suffixes = {
@@ -183,7 +183,7 @@ def _derive_request_fields(template: dict[str, Any]) -> dict[str, Any]:
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
     request_fields: dict[str, Any] = {name: value for name, value in values.items() if value}
     request_fields |= {
-        **_read_constraints(certificate),
+        **_derive_constraint_fields(certificate),
         **_derive_key_fields(certificate.public_key()),
         "ttl": f"{int(lifetime.total_seconds())}s",
         "common_name": str(common_names[-1].value) if common_names else "",
@@ -266,7 +266,7 @@ LIST_INTERMEDIATES: Final = Command(
         *(flag for flag, _ in _CRITERIA),
     ),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 ISSUE: Final = Command(
     "[options] ISSUER MOUNT K=V...",
@@ -285,7 +285,7 @@ ISSUE: Final = Command(
         ),
     ),
     arguments_min=3,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 REISSUE: Final = Command(
     "[options] ISSUER TEMPLATE MOUNT [K=V...]",
@@ -295,5 +295,5 @@ REISSUE: Final = Command(
     _reissue_intermediate,
     flags=(*OUTPUT, _ISSUER_NAME_FLAG),
     arguments_min=3,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )

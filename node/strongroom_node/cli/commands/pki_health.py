@@ -65,12 +65,12 @@ class PKIMount:
 
 
 def _check_expiry(
-    mount: PKIMount, path: str, description: str, expiry: datetime, limits: dict[Status, timedelta]
+    mount: PKIMount, path: str, description: str, expiry: datetime, thresholds: dict[Status, timedelta]
 ) -> HealthFinding:
-    """Return the finding for an expiry time: the first status whose limit exceeds the remaining time, or ok."""
+    """Return the finding for an expiry time: the first status whose threshold exceeds the remaining time, or ok."""
     remaining_time, expiry_date = expiry - mount.now, f"{expiry:%Y-%m-%d}"
-    for status, limit in limits.items():
-        if remaining_time < limit:
+    for status, threshold in thresholds.items():
+        if remaining_time < threshold:
             return HealthFinding(status, path, f"{description} expires on {expiry_date}: renew it before then")
     return HealthFinding("ok", path, f"{description} is valid until {expiry_date}")
 
@@ -82,12 +82,12 @@ def _check_ca_validity(mount: PKIMount) -> Iterator[HealthFinding]:
         certificate_pem = str(mount.read(f"issuer/{name}/json").get("certificate", ""))
         certificate = x509.load_pem_x509_certificate(certificate_pem.encode())
         kind = "root" if certificate.issuer == certificate.subject else "intermediate"
-        limits = {
+        thresholds = {
             severity: mount.config.get_duration("ca_validity_period", f"{kind}_expiry_{severity}")
             for severity in _SEVERITIES
         }
         yield _check_expiry(
-            mount, f"/{mount.path}/issuer/{name}", "The issuer", certificate.not_valid_after_utc, limits
+            mount, f"/{mount.path}/issuer/{name}", "The issuer", certificate.not_valid_after_utc, thresholds
         )
 
 
@@ -101,8 +101,8 @@ def _check_crl_validity(mount: PKIMount) -> Iterator[HealthFinding]:
             expiry = crl.next_update_utc or mount.now
             path = f"/{mount.path}/issuer/{name}/crl"
             percent = min(max(mount.config.get_number("crl_validity_period", "crl_expiry_pct_critical"), 0), 100)
-            limit = (expiry - crl.last_update_utc) * (100 - percent) / 100
-            yield _check_expiry(mount, path, "The CRL", expiry, {"critical": limit})
+            threshold = (expiry - crl.last_update_utc) * (100 - percent) / 100
+            yield _check_expiry(mount, path, "The CRL", expiry, {"critical": threshold})
 
 
 def _check_roles(mount: PKIMount) -> Iterator[HealthFinding]:
@@ -216,7 +216,7 @@ def _run_health_check(context: Context) -> int:
     config = load_health_config(
         flags.get_string("health-config"), is_default_disabled=flags.get_bool("default-disabled")
     )
-    if ignored_parameters := config.list_ignored():
+    if ignored_parameters := config.list_ignored_parameters():
         context.streams.print_stderr(
             f"WARNING! These parameters of -health-config have no effect: {', '.join(ignored_parameters)}"
         )

@@ -31,7 +31,7 @@ PARENT_CHECKS: Final = {
     "role_allows_localhost": "role_allows",
     "allow_acme_headers": "enable_acme_issuance",
 }
-"""Maps each of Vault's checks that is not reported separately to the check that includes it."""
+"""Maps each subcheck to the parent check that reports its findings. Vault reports the subchecks separately."""
 
 
 class HealthConfig(NamedTuple):
@@ -54,7 +54,7 @@ class HealthConfig(NamedTuple):
         text = str(self.checks.get(check, {}).get(name, DEFAULT_PARAMETERS[check][name]))
         return timedelta(microseconds=parse_duration(text) // MICROSECOND)
 
-    def list_ignored(self) -> list[str]:
+    def list_ignored_parameters(self) -> list[str]:
         """List the parameters that the file sets for enabled checks, but that this CLI does not implement."""
         return [
             f"{check}.{name}"

@@ -7,7 +7,7 @@ from strongroom_client.decoding import decode_document
 from strongroom_client.errors import UNKNOWN_NAMESPACE
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.engines import CAPABILITIES, find_misplaced_policy_paths, list_visible_engines
+from strongroom_node.cli.engines import CAPABILITIES, find_kv_v2_path_warnings, list_visible_engines
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.go_format import wrap_text
@@ -50,7 +50,7 @@ def _write_policy(context: Context) -> int:
             raise CommandFailed(f"Error opening policy file: {error}") from error
     name = _normalize_name(context)
     error_prefix = f"Error uploading policy {name}"
-    path_warnings = list(find_misplaced_policy_paths(rules, list_visible_engines(context, error_prefix)))
+    path_warnings = list(find_kv_v2_path_warnings(rules, list_visible_engines(context, error_prefix)))
     try:
         secret = context.call(error_prefix, "PUT", f"sys/policies/acl/{name}", {"policy": rules}).envelope()
     except CommandFailed as error:

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from strongroom_client.common.durations import SECOND
 from strongroom_client.decoding import decode_document
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     build_report_fields,
@@ -167,5 +167,5 @@ needs sudo on sys/usage/denials:
         Flag("since", "Explain the denials of this period, such as 24h.", kind="duration"),
         LIMIT,
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from importlib import import_module
 from typing import Final
 
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.policy_explain import read_text
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
@@ -46,7 +46,7 @@ def _run_tests(context: Context) -> int:
 
 
 def _list_files(path: str) -> Iterator[str]:
-    """Yield a file itself, or the HCL and JSON files at any depth of a directory."""
+    """Yield `path` if it is a file. If it is a directory, yield the HCL and JSON files in it, recursively."""
     if not os.path.isdir(path):  # noqa: PTH112 -- pathlib costs 5 ms
         yield os.path.normpath(path)
         return
@@ -79,7 +79,7 @@ The exit code is 1 if an assertion fails or a file is invalid.
     _run_tests,
     flags=(FORMAT,),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     has_client=False,
     argument_completion="files",
 )

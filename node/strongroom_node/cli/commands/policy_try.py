@@ -1,4 +1,4 @@
-"""`policy try`."""
+"""`policy try`: replay recent requests against a proposed policy, and show which decisions would change."""
 
 from collections import Counter
 from contextlib import suppress
@@ -77,7 +77,7 @@ def _describe_unknown_policy(context: Context, name: str, *, is_attached: bool) 
 
 
 def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, Any]:
-    """Evaluate the requests of audit logs in batches. Omit the total of `callers`, since batches may share them."""
+    """Evaluate the requests of audit logs in batches. Omit the `callers` total: a caller may be in two batches."""
     requests, start_time = read_audited_requests(context, context.flags.get_list("audit"))
     totals: Counter[str] = Counter()
     changes: list[dict[str, Any]] = []

@@ -1,4 +1,4 @@
-"""`policy who` and `policy holders`."""
+"""`policy who` and `policy holders`. A holder is a role, user, group or entity to which a policy is attached."""
 
 from typing import Any, Final
 
@@ -20,7 +20,7 @@ from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 
 
-def _find_holders(context: Context) -> int:
+def _report_who_has_access(context: Context) -> int:
     operation, path = context.arguments
     fields = {"operation": operation, "path": path, **build_report_fields(context)}
     data = fetch_report(context, "Error finding who may send the request", "PUT", "sys/who", fields)
@@ -86,7 +86,7 @@ them, and the callers that sent it. OPERATION and PATH are those of "policy expl
 Needs sudo on sys/who.
 
     $ vault policy who read secret/data/team/db""",
-    _find_holders,
+    _report_who_has_access,
     flags=(FORMAT, LIMIT, declare_since("720h")),
     arguments_min=2,
     arguments_max=2,

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_client.decoding import decode_document
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -160,7 +160,7 @@ REMOVE_PEER: Final = Command(
     "Removes a server from the raft cluster.",
     _remove_peer,
     flags=(FORMAT, DR_TOKEN),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 PROMOTE: Final = REMOVE_PEER._replace(help="Makes a permanent non-voter eligible to become a voter.", run=_promote_peer)
 DEMOTE: Final = REMOVE_PEER._replace(help="Makes a server a permanent non-voter.", run=_demote_peer)

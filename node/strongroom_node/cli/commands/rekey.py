@@ -119,8 +119,8 @@ def _start_rekey(context: Context, base_path: str) -> int:
 
 def _submit_share(context: Context, base_path: str) -> int:
     is_verification = context.flags.get_bool("verify")
-    step, verb = ("verify", "verify") if is_verification else ("init", "update")
-    status = context.call("Error getting rekey status", "GET", f"{base_path}/{step}").data()
+    status_endpoint, submit_endpoint = ("verify", "verify") if is_verification else ("init", "update")
+    status = context.call("Error getting rekey status", "GET", f"{base_path}/{status_endpoint}").data()
     is_started = bool(status.get("started")) or bool(is_verification and status.get("nonce"))
     if not is_started:
         raise UsageFailed(
@@ -131,10 +131,10 @@ def _submit_share(context: Context, base_path: str) -> int:
         )
     nonce, key = _read_nonce_and_key(context, format_go_value(status.get("nonce", "")))
     response = context.call(
-        "Error posting unseal key", "PUT", f"{base_path}/{verb}", {"key": key, "nonce": nonce}
+        "Error posting unseal key", "PUT", f"{base_path}/{submit_endpoint}", {"key": key, "nonce": nonce}
     ).data()
     if not response.get("complete"):
-        current_status = context.call("Error getting rekey status", "GET", f"{base_path}/{step}").data()
+        current_status = context.call("Error getting rekey status", "GET", f"{base_path}/{status_endpoint}").data()
         return _print_status(context, current_status)
     if is_verification:
         context.streams.print_line("Success! Rekey verification completed; the new keys are now active.")
@@ -167,7 +167,7 @@ def _print_status(context: Context, status: Body) -> int:
         ("Started", format_go_value(bool(status.get("started")))),
     ]
     if status.get("started"):
-        required = status.get("required", status.get("t", 0))  # a verification has only its threshold
+        required = status.get("required", status.get("t", 0))  # a verification status has no `required`
         rows += [
             ("Progress", f"{format_go_value(status.get('progress', 0))}/{format_go_value(required)}"),
             ("New Shares", format_go_value(status.get("n", 0))),

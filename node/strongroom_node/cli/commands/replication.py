@@ -6,7 +6,7 @@ from strongroom_client.common.durations import format_duration
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.plans import report_success
-from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, Site
+from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, SiteClient
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
@@ -39,7 +39,7 @@ def format_lag(status: Body) -> str:
 
 
 def _show_status(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
     state = context.flags.get_string("wait")
     if state and state not in _STATE_DESCRIPTIONS:
         raise UsageFailed(f"-wait must be one of: {', '.join(_STATE_DESCRIPTIONS)}")
@@ -84,7 +84,7 @@ def _print_section(context: Context, header: tuple[str, ...], rows: list[list[st
 
 
 def _show_loss_report(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
 
     def read_report() -> Body:
         return site.read("reading the loss report", "lost")
@@ -119,7 +119,7 @@ def _show_loss_report(context: Context) -> int:
 
 
 def _configure_reads(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
     flags = context.flags
     fields: Body = {}
     if flags.is_provided("serve-reads"):

@@ -7,7 +7,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
 from strongroom_node.cli.commands.replication import format_lag
 from strongroom_node.cli.commands.replication_link import SECONDARY, require_secondary_address
-from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, Site, has_caught_up
+from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, SiteClient, has_caught_up
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -15,8 +15,8 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 def _switch_over(context: Context) -> int:
-    primary = Site(context)
-    secondary = Site(context, require_secondary_address(context))
+    primary = SiteClient(context)
+    secondary = SiteClient(context, require_secondary_address(context))
     primary_status = primary.read_status()
     secondary_status = secondary.read_status()
     is_same_cluster = primary_status.get("cluster_id") == secondary_status.get("cluster_id")
@@ -25,7 +25,7 @@ def _switch_over(context: Context) -> int:
             f"{primary.address} is not the primary: {secondary.address} already is. Nothing was changed."
             " If you are repeating an interrupted switchover, it has completed."
         )
-    if problem := _find_blocker(primary, primary_status, secondary, secondary_status):
+    if problem := _find_switchover_blocker(primary, primary_status, secondary, secondary_status):
         raise CommandFailed(f"{problem} Nothing was changed.")
     secondary.read(f"checking the token at {secondary.address}", "lost", ignore_dry_run=True)
     is_demoted = primary_status["state"] == "idle"
@@ -57,7 +57,9 @@ def _switch_over(context: Context) -> int:
     return code if report["exact"] else SERVER_ERROR
 
 
-def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondary_status: Body) -> str:
+def _find_switchover_blocker(
+    primary: SiteClient, primary_status: Body, secondary: SiteClient, secondary_status: Body
+) -> str:
     """Return why a switchover could lose writes or fail halfway, or "". An already demoted primary is accepted."""
     if primary_status.get("state") not in {"running", "idle"}:
         return f"{primary.address} is not the primary; its mode is {primary_status['mode']}."
@@ -73,7 +75,7 @@ def _find_blocker(primary: Site, primary_status: Body, secondary: Site, secondar
 
 
 def _promote_site(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
     is_forced = context.flags.get_bool("force")
     status = site.read_status()
     if status["mode"] != "secondary":
@@ -95,7 +97,7 @@ def _promote_site(context: Context) -> int:
     return _report_promotion(context, site, report)
 
 
-def _report_promotion(context: Context, site: Site, report: Body) -> int:
+def _report_promotion(context: Context, site: SiteClient, report: Body) -> int:
     if report["exact"]:
         return report_success(context, f"{site.address} is the primary. No write was lost.", report)
     since = f" after {report['last_time'][:19]}Z" if report["last_time"] else ""
@@ -108,7 +110,7 @@ def _report_promotion(context: Context, site: Site, report: Body) -> int:
 
 
 def _demote_site(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
     status = site.read_status()
     if status["mode"] != "primary":
         raise CommandFailed(f"{site.address} is not a primary; its mode is {status['mode']}")

@@ -1,13 +1,13 @@
-"""`replication link`, `unlink` and `disable`."""
+"""`replication link`, `unlink` and `disable`. To link two sites is to make one a DR secondary of the other."""
 
 from contextlib import suppress
 from typing import Final
 
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
-from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, Site
+from strongroom_node.cli.commands.replication_site import STREAMING, TIMEOUT, SiteClient
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -15,11 +15,11 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 def require_secondary_address(context: Context) -> str:
-    """Return the value of `-secondary`. Raises UsageFailed if it is missing or is the primary's."""
+    """Return the value of `-secondary`. Raises UsageFailed if it is missing or equals the primary's address."""
     address = context.flags.get_string("secondary")
     if not address:
         raise UsageFailed("-secondary is required: the address of the secondary site. -address is the primary's")
-    if Site(context, address).address.rstrip("/") == Site(context).address.rstrip("/"):
+    if SiteClient(context, address).address.rstrip("/") == SiteClient(context).address.rstrip("/"):
         raise UsageFailed("-secondary and -address are the same; -address or VAULT_ADDR must name the primary")
     return address
 
@@ -28,12 +28,12 @@ def _link_sites(context: Context) -> int:
     name = context.arguments[0]
     flags = context.flags
     address = require_secondary_address(context)
-    primary = Site(context)
+    primary = SiteClient(context)
     primary_status = primary.read_status()
-    secondary_status = Site(context, address, token="").read_status()
+    secondary_status = SiteClient(context, address, token="").read_status()
     confirm_plan(context, _plan_link(context, primary_status, secondary_status))
     is_new = secondary_status["mode"] == "disabled"
-    secondary = Site(context, address, _resolve_secondary_token(context, is_new=is_new))
+    secondary = SiteClient(context, address, _resolve_secondary_token(context, is_new=is_new))
     with ProgressLine(context.streams.stderr) as progress:
         progress.start_step(1, 2)
         progress.show_wait("Linking the sites")
@@ -67,8 +67,8 @@ def _link_sites(context: Context) -> int:
 
 def _plan_link(context: Context, primary_status: Body, secondary_status: Body) -> list[str]:
     """Return the steps of `link`. Raises CommandFailed if the roles of the sites do not allow it."""
-    primary = Site(context).address
-    secondary = Site(context, context.flags.get_string("secondary")).address
+    primary = SiteClient(context).address
+    secondary = SiteClient(context, context.flags.get_string("secondary")).address
     if primary_status["mode"] == "secondary":
         raise CommandFailed(
             f"{primary} is a secondary, in the state {primary_status['state']}. -address must name the primary"
@@ -100,7 +100,7 @@ def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
 
     The user's token is never sent to a cluster that is not a secondary yet.
     """
-    if token := variable(context.environment, "SECONDARY_TOKEN"):
+    if token := get_variable(context.environment, "SECONDARY_TOKEN"):
         return token
     if not is_new:
         return None
@@ -113,7 +113,7 @@ def _resolve_secondary_token(context: Context, *, is_new: bool) -> str | None:
     return token
 
 
-def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str:
+def _clean_up_link(context: Context, primary: SiteClient, error: CommandFailed) -> str:
     """Revoke the link if the secondary rejected it with a 4xx, to free its name. Return advice for the operator."""
     name = context.arguments[0]
     if 400 <= error.status < 500:
@@ -128,7 +128,7 @@ def _clean_up_link(context: Context, primary: Site, error: CommandFailed) -> str
 
 
 def _unlink_secondary(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
     name = context.arguments[0]
     status = site.read_status()
     if status["mode"] != "primary":
@@ -148,7 +148,7 @@ def _unlink_secondary(context: Context) -> int:
 
 
 def _disable_replication(context: Context) -> int:
-    site = Site(context)
+    site = SiteClient(context)
     mode = site.read_status()["mode"]
     if mode == "disabled":
         raise CommandFailed(f"Replication is not enabled on {site.address}")

@@ -1,4 +1,4 @@
-"""The replication API of one site, for the `replication` commands, some of which talk to two sites."""
+"""A client for the replication API of one site: a cluster that is a DR primary or secondary."""
 
 import time
 from collections.abc import Callable
@@ -27,7 +27,7 @@ TIMEOUT: Final = Flag("timeout", "How long to wait; 0 for no limit.", kind="dura
 
 _API_PATH: Final = "sys/replication/dr/"
 _TRANSIENT_STATUSES: Final = frozenset({0, 502, 503, 504})
-"""No response (0) or no active node, as during an election or while a full copy is installed."""
+"""Statuses to retry: no response (0) or no active node, as during an election or while a full copy is installed."""
 
 
 def has_caught_up(status: Body) -> bool:
@@ -35,7 +35,7 @@ def has_caught_up(status: Body) -> bool:
     return not status["last_error"] and status["lag_seconds"] is not None and status["lag_seconds"] <= LAG_SECONDS_MAX
 
 
-class Site:
+class SiteClient:
     """A client for one site's replication API. It defaults to `-address` and the user's token."""
 
     def __init__(self, context: Context, address: str = "", token: str | None = None) -> None:

@@ -14,7 +14,7 @@ DELEGATED_AUTH: Final = Flag(
 ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
     MountKind(
         noun="secrets engine",
-        enabled_subject="the {}",
+        enable_success_template="the {}",
         enable_error_prefix="Error enabling",
         list_error_prefix="Error listing secrets engines",
         api_path="sys/mounts",
@@ -22,17 +22,17 @@ ENABLE, DISABLE, LIST, TUNE, MOVE = build_mount_commands(
         enable_flags=(DELEGATED_AUTH,),
         tune_flags=(DELEGATED_AUTH,),
     ),
-    enable="""Mounts a secrets engine.
+    enable_help="""Mounts a secrets engine.
 
     $ vault secrets enable -version=2 -path=secret kv""",
-    disable="""Unmounts a secrets engine, revokes its leases and deletes all its data.
+    disable_help="""Unmounts a secrets engine, revokes its leases and deletes all its data.
 If the server has an undo_window, "secrets restore" can restore it within that window.
 
     $ vault secrets disable secret/""",
-    tune="""Changes the settings of a mounted secrets engine.
+    tune_help="""Changes the settings of a mounted secrets engine.
 
     $ vault secrets tune -max-lease-ttl=8760h pki/""",
-    move="""Moves a secrets engine to another path, and revokes its leases.
+    move_help="""Moves a secrets engine to another path, and revokes its leases.
 
     $ vault secrets move secret/ kv/""",
 )

@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import Final
 
 from strongroom_client.common.durations import SECOND
-from strongroom_client.environment import variable
+from strongroom_client.environment import get_variable
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
@@ -23,7 +23,7 @@ def build_server_options(context: Context) -> ServerOptions:
     """Convert the flags to server options. Raises UsageFailed if the server has no configuration."""
     flags = context.flags
     paths = tuple(flags.get_list("config"))
-    has_local_config = bool(variable(context.environment, "LOCAL_CONFIG"))
+    has_local_config = bool(get_variable(context.environment, "LOCAL_CONFIG"))
     is_dev = any(flags.get_bool(name) for name in ("dev", "dev-tls", "dev-ha"))
     if not is_dev and not paths and not has_local_config:
         raise UsageFailed("Must specify at least one config path using -config")
@@ -62,7 +62,7 @@ def _run_server(context: Context) -> int:
 
 
 def _import_server() -> Callable[[ServerOptions], int]:
-    # structlog imports rich wherever it is installed, which takes a tenth of the startup time. The log never uses it.
+    # structlog imports `rich` if installed. The import takes a tenth of the startup time, and logging never uses it.
     hides_rich = "rich" not in sys.modules
     if hides_rich:
         sys.modules["rich"] = None  # type: ignore[assignment]  # None is the documented way to fail an import
@@ -101,7 +101,7 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
             variable="EXPERIMENTS",
         ),
         *LOG_FLAGS,
-        Flag("pprof-dump-dir", 'To collect profiles, use "debug -target=pprof".', placeholder="ignored"),
+        Flag("pprof-dump-dir", 'To collect profiles, use "debug -target=pprof".', compatibility="ignored"),
         Flag("recovery", "Start in recovery mode: serve only sys/raw, which requires a recovery token.", kind="bool"),
         Flag("dev", "Start a development server.", kind="bool", section=_DEV_SECTION),
         Flag("dev-cluster-json", "A file to write the cluster's addresses to.", section=_DEV_SECTION, is_hidden=True),

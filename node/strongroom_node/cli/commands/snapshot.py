@@ -10,7 +10,7 @@ from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
 from strongroom_node.cli.archive_keys import KeyCounter
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -76,7 +76,7 @@ def _download_snapshot(context: Context, partial_path: str, progress: ProgressLi
         descriptor = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:
             _write_body_to_file(descriptor, response, progress)
-        except BaseException:  # interrupts too: a partial file must not fill the disk
+        except BaseException:  # including KeyboardInterrupt: a partial file must not fill the disk
             os.unlink(partial_path)  # noqa: PTH108
             raise
 
@@ -132,7 +132,7 @@ def _restore_snapshot(context: Context) -> int:
 def _inspect_snapshot(context: Context) -> int:
     """Show the contents of a snapshot file. No server is needed."""
     path = _require_path(context, "Snapshot file name is required")
-    counter = _create_counter(context)
+    counter = _create_key_counter(context)
     try:
         with ProgressLine(context.streams.stderr) as progress:
             archive = _verify_snapshot_file(path, progress, counter)
@@ -160,7 +160,7 @@ def _inspect_snapshot(context: Context) -> int:
         "Cluster ID": meta.get("cluster_id"),
         "Seal": seal.get("type") if isinstance(seal, dict) else None,
         "Servers": ", ".join(_list_server_ids(meta)) or None,
-        "Sums": "valid, MAC present (not verified)" if archive.has_seal else "valid, no MAC",
+        "Sums": "valid, MAC present (not verified)" if archive.has_sealed_checksums else "valid, no MAC",
     }
     table_rows = [[name, format_go_value(value)] for name, value in rows.items() if value is not None]
     context.streams.print_line(format_table(["Key", "Value"], table_rows))
@@ -171,7 +171,7 @@ def _inspect_snapshot(context: Context) -> int:
     return OK
 
 
-def _create_counter(context: Context) -> KeyCounter | None:
+def _create_key_counter(context: Context) -> KeyCounter | None:
     """Create a counter for -depth and -filter. Without them, the counts in the snapshot's metadata are enough."""
     flags = context.flags
     if not flags.is_provided("depth") and not flags.is_provided("filter"):
@@ -204,7 +204,7 @@ SAVE: Final = Command(
     $ vault operator raft snapshot save backup.snap""",
     _save_snapshot,
     flags=(FORMAT,),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     argument_completion="files",
 )
 RESTORE: Final = Command(
@@ -219,7 +219,7 @@ RESTORE: Final = Command(
             "force", "Restore even if the snapshot was taken under different unseal keys.", kind="bool", aliases=("f",)
         ),
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     argument_completion="files",
 )
 INSPECT: Final = Command(
@@ -236,7 +236,7 @@ INSPECT: Final = Command(
         Flag("details", "Show the count and size of records by key prefix.", kind="bool", default="true"),
         Flag("filter", "Count only the keys with this prefix."),
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
     has_client=False,
     argument_completion="files",
 )

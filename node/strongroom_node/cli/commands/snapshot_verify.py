@@ -115,7 +115,7 @@ def _describe_verdict(verdict: dict[str, Any]) -> Iterator[str]:
         ("mounts", "Mounts:    {mounts:,}, {unknown_mounts:,} of unknown type"),
         ("booted_mounts", "Boot:      {booted_mounts:,} mounts started, {boot_reads:,} entries read"),
     )
-    yield from (line.format_map(verdict) for count, line in lines if verdict[count])
+    yield from (line.format_map(verdict) for field, line in lines if verdict[field])
     if verdict["result"] == "good":
         yield "Success! The snapshot is good."
     else:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from strongroom_client.response import Response
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.flags import OUTPUT, Flag
@@ -227,6 +227,6 @@ SSH: Final = Command(
         ),
     ),
     arguments_min=1,
-    arguments_max=MANY,
-    passes_arguments=True,
+    arguments_max=UNLIMITED,
+    forwards_arguments=True,
 )

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_client.request import clean_path
 from strongroom_client.response import Body
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.kv_path import MOUNT, resolve_kv_path
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
 from strongroom_node.cli.commands.sync_destinations import (
@@ -24,7 +24,7 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 def _resolve_secret(context: Context, argument: str) -> dict[str, str]:
-    """Return the fields that name a secret. With `-mount`, the mount need not be enabled any more."""
+    """Return the fields that name a secret. With `-mount`, this also works for a disabled mount."""
     if argument.endswith("/"):
         raise UsageFailed(f"{argument} is a folder; specify each secret individually")
     if mount := clean_path(context.flags.get_string("mount")):
@@ -151,7 +151,7 @@ to read them. Prints their status, and exits with 2 if one has failed.
     partial(_change_associations, action="set"),
     flags=(FORMAT, _MOUNT),
     arguments_min=2,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 REMOVE: Final = Command(
     "[options] TYPE/NAME SECRET...",
@@ -161,7 +161,7 @@ REMOVE: Final = Command(
     partial(_change_associations, action="remove"),
     flags=(FORMAT, _MOUNT, YES),
     arguments_min=2,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 STATUS: Final = Command(
     "[options] [TYPE/NAME...]",
@@ -172,7 +172,7 @@ Exits with 2 if a delivery has failed, and prints its cause.
     $ vault sync status -secret=secret/shop/db""",
     _show_status,
     flags=(FORMAT, _MOUNT, Flag("secret", "Print only this secret's status.")),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 PAUSE: Final = Command(
     "[options]",

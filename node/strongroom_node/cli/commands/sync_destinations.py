@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_client.decoding import decode_document
 from strongroom_client.response import Body
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -154,8 +154,8 @@ def _delete_destination(context: Context) -> int:
 
 
 def _wait_for_deletion(context: Context, progress: ProgressLine, destination: str, total: int) -> None:
-    """Wait until the destination is deleted. Raises CommandFailed if all remaining copies fail, or on a timeout."""
-    count = total
+    """Wait until the destination is deleted. Raises CommandFailed on timeout, or if all pending deletions fail."""
+    remaining_count = total
     changed_at = time.monotonic()
     while time.monotonic() < changed_at + NO_PROGRESS_TIMEOUT_SECONDS:
         try:
@@ -168,10 +168,10 @@ def _wait_for_deletion(context: Context, progress: ProgressLine, destination: st
             raise CommandFailed(
                 f"The copies at {destination} are not deleted yet; the server keeps retrying: {entries[0].get('error')}"
             )
-        if len(entries) != count:
-            count = len(entries)
+        if len(entries) != remaining_count:
+            remaining_count = len(entries)
             changed_at = time.monotonic()
-        progress.show_count("Removing", max(total - count, 0), "secrets", total)
+        progress.show_count("Removing", max(total - remaining_count, 0), "secrets", total)
         time.sleep(POLL_INTERVAL_SECONDS)
     raise CommandFailed(
         f'The deletion stays queued. Sync may be paused; see "{context.program} sync status {destination}"'
@@ -206,7 +206,7 @@ or from standard input or a prompt (-), and never from the command line.
     _write_destination,
     flags=(FORMAT, Flag("tag", "A key=value tag of the copies. May be repeated; replaces all tags.", kind="key=value")),
     arguments_min=1,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 DELETE: Final = Command(
     "[options] TYPE/NAME",

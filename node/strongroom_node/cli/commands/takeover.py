@@ -47,9 +47,9 @@ def _run_takeover(context: Context) -> int:
     flags = context.flags
     if not flags.get_list("config") or not (flags.get_string("from-snapshot") or flags.get_list("from-config")):
         raise UsageFailed("Specify -config, and -from-snapshot or -from-config")
-    consents = {*flags.get_list("omit"), *_read_omit_files(flags.get_list("omit-file"))}
+    accepted_omissions = {*flags.get_list("omit"), *_read_omit_files(flags.get_list("omit-file"))}
     stopwatch = _Stopwatch()
-    result = _convert_backup(context, consents, stopwatch)
+    result = _convert_backup(context, accepted_omissions, stopwatch)
     duration = format_seconds(stopwatch.elapsed_seconds)
     is_table = context.format == "table"
     if is_table:
@@ -57,7 +57,7 @@ def _run_takeover(context: Context) -> int:
             context.streams.print_line(escape_controls(line))
     else:
         print_value(context, result.report)
-    for path in sorted(consents - {entry["path"] for entry in result.report["omitted"]}):
+    for path in sorted(accepted_omissions - {entry["path"] for entry in result.report["omitted"]}):
         context.streams.print_stderr(f'Warning: -omit "{escape_controls(path)}" does not match any omitted path.')
     is_confirmed = flags.get_bool("yes")
     if is_confirmed and result.missing_consents:
@@ -81,7 +81,7 @@ def _read_omit_files(paths: list[str]) -> Iterator[str]:
         yield from filter(None, map(str.lstrip, text.splitlines()))
 
 
-def _convert_backup(context: Context, consents: set[str], stopwatch: _Stopwatch) -> Any:
+def _convert_backup(context: Context, accepted_omissions: set[str], stopwatch: _Stopwatch) -> Any:
     try:
         run = import_module("strongroom_node.takeover.run")
     except ImportError as error:
@@ -114,8 +114,8 @@ def _convert_backup(context: Context, consents: set[str], stopwatch: _Stopwatch)
         read_share=stopwatch.pause()(create_share_reader(context, progress)),
         snapshot_path=flags.get_string("from-snapshot"),
         source_config_paths=flags.get_list("from-config"),
-        writes=flags.get_bool("yes"),
-        consents=consents,
+        write_target=flags.get_bool("yes"),
+        consents=accepted_omissions,
         on_progress=show_phase,
     )
     try:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_client.common.durations import SECOND
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
@@ -146,7 +146,7 @@ REVOKE: Final = Command(
         ),
         Flag("self", "Revoke the current token.", kind="bool"),
     ),
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 CAPABILITIES: Final = Command(
     "[options] [TOKEN | ACCESSOR] PATH",

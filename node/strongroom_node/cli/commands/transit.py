@@ -4,7 +4,7 @@ import base64
 import binascii
 from typing import Final
 
-from strongroom_node.cli.command import MANY, Command
+from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.commands.data import print_write_response
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
@@ -78,7 +78,7 @@ options are those of the API, such as the type.
     $ vault transit import transit/keys/orders @orders.key type=aes256-gcm96""",
     _import_key,
     arguments_min=2,
-    arguments_max=MANY,
+    arguments_max=UNLIMITED,
 )
 IMPORT_VERSION: Final = IMPORT._replace(
     help="""Imports your own key material as the next version of an imported transit key.

@@ -118,7 +118,7 @@ def _describe_active_node(context: Context) -> str:
         return ""
     api_address = str(leader.get("leader_address") or "")
     cluster_address = str(leader.get("leader_cluster_address") or "")
-    # The api_addr may be the load balancer's too, but the cluster_addr is always the node's own.
+    # The api_addr may also point to a load balancer, but the cluster_addr always identifies the node.
     if api_address and cluster_address and _strip_port(api_address) != _strip_port(cluster_address):
         return f"{api_address} (cluster address {cluster_address})"
     return api_address

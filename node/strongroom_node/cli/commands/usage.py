@@ -26,7 +26,7 @@ PAGE_RESULTS_MAX: Final = 1000
 """The maximum number of results that the server returns in one response."""
 
 FREQUENT_LOGINS_MIN: Final = 100
-"""The number of logins from which the report may suggest reusing tokens. Fewer logins cause negligible load."""
+"""The minimum number of logins for a hint to reuse tokens. Fewer logins cause negligible load."""
 
 _COUNT_COLUMNS: Final = {
     "Requests": "requests",
@@ -128,7 +128,7 @@ def _report_stale(context: Context) -> int:
 
 
 def _fetch_stale_secrets(context: Context) -> dict[str, Any]:
-    """Fetch pages until `-limit` results (0: all) have arrived."""
+    """Fetch pages until there are `-limit` results. A limit of 0 fetches all pages."""
     limit = context.flags.get_int("limit")
     results = list[dict[str, Any]]()
     cursor = ""

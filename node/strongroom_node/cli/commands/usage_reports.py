@@ -39,7 +39,11 @@ def fetch_report(context: Context, error_prefix: str, method: str, path: str, fi
 
 
 def print_report_warnings(context: Context, response: Response) -> None:
-    """Print a report's warnings. "Counting began" is printed as a note, because it appears for up to 30 days."""
+    """Print a report's warnings.
+
+    The warning "Counting began ..." says that the counters do not cover the whole period. It is printed as a note,
+    because it appears for up to 30 days.
+    """
     warnings: list[str] = response.json().get("warnings") or []
     notes = [warning for warning in warnings if warning.startswith("Counting began")]
     for note in notes:
@@ -48,7 +52,7 @@ def print_report_warnings(context: Context, response: Response) -> None:
 
 
 def format_owner_name(owner: dict[str, Any]) -> str:
-    """Format the name of a caller or lease owner. A role is followed by the entity, because entities share roles."""
+    """Format the name of a caller or lease owner. For a role, append the entity name: entities can share a role."""
     entity = f" ({owner['entity_name']})" if owner["role"] and owner["entity_name"] else ""
     return escape_controls(owner["name"] + entity)
 
@@ -64,7 +68,10 @@ def format_period(data: dict[str, Any]) -> str:
 
 
 def report_unlisted_requests(context: Context, hidden_count: int, unlisted_count: int) -> None:
-    """Report how many requests are not listed. `unlisted_count` includes `hidden_count`."""
+    """Report how many requests are not listed.
+
+    `hidden_count` counts the requests to paths that the token may not see. `unlisted_count` includes them.
+    """
     if hidden_count:
         context.streams.print_stderr(
             f"Not evaluated: {format_count(hidden_count, 'request')} to paths not visible to this token."

@@ -96,7 +96,7 @@ def _read_source_token(context: Context) -> str:
     path = context.flags.get_string("from-token-file")
     try:
         content = context.streams.read_bytes() if path == "-" else read_file(path)
-        token = decode_document(content, "it").strip()
+        token = decode_document(content, "the token file").strip()
     except (OSError, ValueError, CommandFailed):
         raise ImportFailed("-from-token-file does not name a readable text file") from None
     if not token or not (token.isascii() and token.isprintable()) or " " in token:
@@ -135,7 +135,7 @@ async def _connect_and_import(context: Context) -> Body:
         job = await ImportJob.connect(source, target, context.flags.get_string("state"))
         if not context.flags.get_bool("yes"):
             job.state.load()
-            return await job.report(Mode.PLAN, progress)
+            return await job.compare(Mode.PLAN, progress)
         job.state.open_for_writing()
         stack.callback(job.state.close)
         if context.flags.get_bool("follow"):
@@ -143,7 +143,7 @@ async def _connect_and_import(context: Context) -> Body:
         progress.start_step(1, 2)
         await job.copy(progress)
         progress.start_step(2, 2)
-        return await job.report(Mode.COMPARE, progress)
+        return await job.compare(Mode.COMPARE, progress)
 
 
 async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServer, progress: ProgressLine) -> None:
@@ -155,8 +155,8 @@ async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServe
         context.streams.print_stderr(f"{time.strftime('%H:%M:%S')} {message}")
 
     def request_stop() -> None:
-        for number in _STOP_SIGNALS:
-            loop.remove_signal_handler(number)
+        for signal_number in _STOP_SIGNALS:
+            loop.remove_signal_handler(signal_number)
         log("running a final round and comparing both servers; interrupt again to stop now")
         stop.set()
 
@@ -164,8 +164,8 @@ async def _follow_source(context: Context, job: ImportJob, source: ReadOnlyServe
         if os.path.isfile(context.flags.get_string("from-token-file")):  # noqa: PTH113 -- a pipe can be read only once
             source.token = _read_source_token(context)
 
-    for number in _STOP_SIGNALS:
-        loop.add_signal_handler(number, request_stop)
+    for signal_number in _STOP_SIGNALS:
+        loop.add_signal_handler(signal_number, request_stop)
     await job.follow(stop, context.flags.get_int("interval") / SECOND, progress, log=log, refresh_token=refresh_token)
 
 

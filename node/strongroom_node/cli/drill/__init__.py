@@ -1,1 +1,1 @@
-"""The client side of `operator drill`: the load, its route, and the report."""
+"""The client side of `operator drill`: the load generator, the choice of target addresses, and the report."""

@@ -24,14 +24,14 @@ REQUEST_TIMEOUT_SECONDS: Final = 10.0
 
 THREADS_MAX: Final = 2 * round(REQUEST_TIMEOUT_SECONDS / REQUEST_INTERVAL_SECONDS)
 VERIFY_THREADS: Final = 8
-VERIFY_SECONDS_MAX: Final = 30.0
+VERIFY_TIMEOUT_SECONDS: Final = 30.0
 """The time limit for reading the writes back: half of the time that the server keeps the mount after a drill."""
 
 NO_RESPONSE: Final = "no response"
 
 
 class RequestSample(NamedTuple):
-    """One finished request: its completion time, and its status code or NO_RESPONSE if it failed."""
+    """One finished request. `failure` is empty on success, and otherwise the HTTP status code or NO_RESPONSE."""
 
     end_time: float
     failure: str = ""
@@ -95,7 +95,7 @@ class LoadGenerator:
 
     def verify(self, show_progress: Callable[[int, int], None]) -> WriteVerification:
         """Read every acknowledged write back. `show_progress` receives the finished and the total count."""
-        deadline = time.monotonic() + VERIFY_SECONDS_MAX
+        deadline = time.monotonic() + VERIFY_TIMEOUT_SECONDS
         result = WriteVerification([], [])
         with ThreadPoolExecutor(VERIFY_THREADS) as pool:
             values = pool.map(lambda write: self._read_with_retries(write[0], deadline), self.acknowledged)
@@ -130,7 +130,7 @@ class LoadGenerator:
         try:
             return str(client.call("GET", self._mount + key).data().get("value", ""))
         except APIError as error:
-            if error.status != 404 or error.errors:  # a removed mount, or a proxy's own 404, proves no loss
+            if error.status != 404 or error.errors:  # a 404 for a removed mount or from a proxy is not a lost write
                 raise
             return ""
 

@@ -1,4 +1,4 @@
-"""Counts with their nouns."""
+"""Formatting of counts, with pluralization."""
 
 
 def format_count(count: int, noun: str, plural: str = "") -> str:

@@ -245,12 +245,12 @@ class _Printer:
         """Skip the optional comma between items, which may follow comments or be on another line."""
         start = self._position
         displaced_count = len(self._displaced_comments)
-        if self._take_comma():
+        if self._scan_for_comma():
             return
         self._position = start
         del self._displaced_comments[displaced_count:]
 
-    def _take_comma(self) -> bool:
+    def _scan_for_comma(self) -> bool:
         while self._peek_token().kind in {"newline", "comment"}:
             if self._peek_token().kind == "comment":
                 self._displaced_comments.append(self._peek_token().text)

@@ -34,7 +34,7 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
 
 
 def describe_plan(result: Any, duration: str) -> Iterator[str]:
-    """Yield the disk space and consents that a planned takeover needs. `result` is a `TakeoverResult`."""
+    """Yield the disk space and the `-omit` flags that a planned takeover needs. `result` is a `TakeoverResult`."""
     yield ""
     yield f"Planning took {duration} and wrote nothing. The takeover takes about as long, plus write time. It needs:"
     for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):

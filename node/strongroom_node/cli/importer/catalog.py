@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 class SettingSpec(NamedTuple):
     """A configuration path, or with a trailing slash a directory of roles, relative to the mount.
 
-    `secret` names a field that the source does not return. The secret is needed if the field that `secret_required_if`
-    names is set, or always if `secret_required_if` is empty. With `is_manual`, the target requires a needed secret in
-    every write, so the operator must write the setting.
+    `secret` names a field that the source does not return. The setting uses that secret if the field named by
+    `secret_required_if` is set, or always if `secret_required_if` is empty. `is_manual` means that every write to the
+    target must include the secret, so a setting that uses it is not imported: the operator must write it by hand.
 
     `omitted_defaults` has fields that the source omits when they have these values. `not_configured_error` is part of
     the message of the 400 that a server returns instead of a 404 for a configuration that was never written.

@@ -8,7 +8,10 @@ from strongroom_client.response import Body
 from strongroom_node.cli.importer.servers import ReadOnlyServer, TargetServer
 
 RecordIntent = Callable[[Body], None]
-"""Records the item's expected state on the target after the next write, as `Collection.project` would return it."""
+"""A callback that records, before a write, the state that the target's item will have after it.
+
+The state has the form that `Collection.build_comparable_states` returns.
+"""
 
 
 class NotImportable(Exception):
@@ -17,7 +20,7 @@ class NotImportable(Exception):
 
 @dataclass
 class Migration:
-    """The state that all collections of one round share.
+    """The state that all collections share during one round, which is one pass over all items.
 
     `target_capabilities` is the target's response to `sys/import`. `accessors` maps the source's mount accessors to the
     target's. `omissions` collects pairs of a path and what cannot be imported there. `copied_digests` outlives the
@@ -47,7 +50,7 @@ class Collection:
     can_delete = True
     grants_access = False
     """Whether an outdated copy on the target may allow more than the source does."""
-    lists_absent_items = False
+    may_list_absent_items = False
     """Whether it is normal that `read` returns None for a name from `list_names`."""
 
     def __init__(self, migration: Migration, kind: str, prefix: str, key: str = "") -> None:
@@ -59,13 +62,13 @@ class Collection:
         self.is_target_missing = False
         """Whether the mount does not exist on the target yet, as in a plan."""
 
-    def locate(self, name: str) -> str:
+    def build_report_path(self, name: str) -> str:
         """Return an item's path in reports."""
         return self.prefix + name
 
     def report_omission(self, name: str, reason: str) -> None:
         """Report a part of an item that cannot be imported."""
-        self.migration.omissions.add((self.locate(name), reason))
+        self.migration.omissions.add((self.build_report_path(name), reason))
 
     async def list_names(self) -> list[str]:
         """Return the names of the source's items."""
@@ -75,7 +78,7 @@ class Collection:
         """Read an item from either server. The result changes whenever the item does."""
         return await server.read(self.prefix + name)
 
-    async def project(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+    async def build_comparable_states(self, _name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Return the item's desired and actual state on the target. They are equal if no write is needed."""
         return source, target
 

@@ -28,7 +28,7 @@ PROBLEM_STATUSES: Final = (Status.CONFLICT, Status.FAILED, Status.DIFFERENT)
 class Baseline(NamedTuple):
     """The fingerprints of an item when it was last copied or found equal; "" means absent.
 
-    `pending` has the fingerprint that each later write would produce; such a write may or may not have been applied.
+    `pending` has the expected target fingerprint of each write attempted since then, which may not have been applied.
     """
 
     source: str = ""

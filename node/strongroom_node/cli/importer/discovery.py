@@ -1,4 +1,4 @@
-"""Find the collections of the source, and pass them through a round in the order of their dependencies."""
+"""Discover the source's collections, and process them in dependency order in one round (a pass over all items)."""
 
 from typing import Final
 
@@ -16,7 +16,7 @@ from strongroom_node.cli.importer.settings import SPECIAL_COLLECTIONS, SettingCo
 from strongroom_node.cli.importer.state import ImportState
 from strongroom_node.cli.importer.transit import TransitKeys
 
-_NEW_MOUNTS: Final = "new mounts"
+_NEW_MOUNTS_KEY: Final = "new mounts"
 """The state file's key for the mounts that the import enables. A mount is listed until a copy round completes."""
 
 
@@ -26,7 +26,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
     target_table = await read_mount_table(migration.target)
     if import_round.mode is Mode.COPY:
         for path in source_table.keys() - target_table.keys():
-            import_round.state.put(_NEW_MOUNTS, path, Baseline())
+            import_round.state.put(_NEW_MOUNTS_KEY, path, Baseline())
     await import_round.visit([Mounts(migration, source_table, target_table)])
     mount_collections: list[Collection] = []
     for path, entry in sorted(source_table.items()):
@@ -41,7 +41,7 @@ async def run_round(migration: Migration, import_round: Round) -> None:
         if _was_replaced(import_round.state, path, entry):
             reason = "replaced on the source; the target keeps what was imported from the earlier mount"
             import_round.outcomes.setdefault(path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed=True))
-        is_new = import_round.state.get(_NEW_MOUNTS, path) is not None
+        is_new = import_round.state.get(_NEW_MOUNTS_KEY, path) is not None
         for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
             collection.is_target_missing = is_planned
             mount_collections.append(collection)
@@ -61,8 +61,8 @@ async def run_round(migration: Migration, import_round: Round) -> None:
     )
     await import_round.finish()
     if import_round.mode is Mode.COPY:
-        for path in import_round.state.list_names(_NEW_MOUNTS):
-            import_round.state.put(_NEW_MOUNTS, path, None)
+        for path in import_round.state.list_names(_NEW_MOUNTS_KEY):
+            import_round.state.put(_NEW_MOUNTS_KEY, path, None)
 
 
 def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:

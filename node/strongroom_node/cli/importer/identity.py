@@ -28,7 +28,7 @@ class IdentityRecords(_IdentityCollection):
         """Read the configurable fields. An alias's `metadata` is left out, because every login rewrites it."""
         record = await server.read(self._build_path(server, name))
         if record is None or _strip_namespace(record["id"]) != _strip_namespace(name):
-            return None  # the ID of a merged entity resolves to another
+            return None  # the ID of a merged entity resolves to the entity it was merged into
         aliases = [
             drop_empty(
                 {field: alias.get(field) for field in ("id", "name", "mount_accessor", "custom_metadata", "local")}
@@ -43,7 +43,7 @@ class IdentityRecords(_IdentityCollection):
             }
         )
 
-    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+    async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the aliases' accessors, and drop the aliases of auth methods that are not imported."""
         accessors, aliases = self.migration.accessors, []
         if name != _strip_namespace(name):
@@ -60,7 +60,7 @@ class IdentityRecords(_IdentityCollection):
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Create or replace the record under its ID."""
-        desired, _ = await self.project(name, source, target)
+        desired, _ = await self.build_comparable_states(name, source, target)
         await self.migration.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", desired)
 
     async def delete(self, name: str) -> None:
@@ -71,12 +71,12 @@ class IdentityRecords(_IdentityCollection):
 class GroupMembers(_IdentityCollection):
     """The members of groups. They are written after all groups, which may contain each other."""
 
-    lists_absent_items = True  # a group without members
+    may_list_absent_items = True  # a group without members
 
     def __init__(self, migration: Migration) -> None:
         super().__init__(migration, "group member lists", "identity/group/id/", "group members")
 
-    def locate(self, name: str) -> str:
+    def build_report_path(self, name: str) -> str:
         """Return the member list's path in reports, which must differ from the path of the group itself."""
         return f"{self.prefix}{name} (members)"
 

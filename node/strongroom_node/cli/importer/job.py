@@ -68,8 +68,8 @@ class ImportJob:
             ImportState(state_path, f"{cluster_ids[0]}/{source.namespace}", key),
         )
 
-    async def report(self, mode: Mode, progress: ProgressLine) -> Body:
-        """Compare both servers without writing. An item that is pending because its write failed keeps that error."""
+    async def compare(self, mode: Mode, progress: ProgressLine) -> Body:
+        """Compare both servers without writing, and return the report. An item whose write failed shows that error."""
         migration, import_round = await self._run(mode, progress)
         outcomes = {
             path: self._failures.get(path, outcome) if outcome.status in CHANGE_STATUSES else outcome

@@ -68,7 +68,7 @@ def index_versions(history: Body | None) -> dict[int, Body]:
     return dict(enumerate(history["versions"], history["current"] - len(history["versions"]) + 1))
 
 
-def _has_data(target_version: Body | None, version: Body) -> bool:
+def _target_has_data(target_version: Body | None, version: Body) -> bool:
     return (
         target_version is not None
         and not target_version["destroyed"]
@@ -89,7 +89,7 @@ def build_desired_history(source: Body, target: Body | None, now: int) -> Body:
     target_versions = index_versions(target)
     versions = [
         {**version, "destroyed": True}
-        if _is_deleted(version, now) and not _has_data(target_versions.get(number), version)
+        if _is_deleted(version, now) and not _target_has_data(target_versions.get(number), version)
         else version
         for number, version in index_versions(source).items()
     ]
@@ -130,14 +130,14 @@ class VersionedSecrets(UnversionedSecrets):
         self._absent_on_target: set[str] = set()
 
     async def list_names(self) -> list[str]:
-        """Return the source's names. If the target's mount is empty, mark them as absent there, to save a read each."""
+        """Return the source's names. If the target's mount is empty, skip the first read of each name on the target."""
         names = await super().list_names()
         with suppress(ItemFailed):
             if names and not self.is_target_missing and not await self.migration.target.list_names(self.prefix):
                 self._absent_on_target = set(names)
         return names
 
-    def locate(self, name: str) -> str:
+    def build_report_path(self, name: str) -> str:
         """Return the path as `kv get` takes it, unless that is also the path of the configuration or another secret."""
         is_ambiguous = name == "config" or name.startswith("data/")
         return f"{self._mount}data/{name}" if is_ambiguous else self._mount + name
@@ -158,7 +158,7 @@ class VersionedSecrets(UnversionedSecrets):
             return {"history": history}
         return {"history": history, "cas": hashlib.sha256(encode_canonical(response["data"])).hexdigest()}
 
-    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+    async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Return the histories, and report the versions whose data the source does not return."""
         actual = None if target is None else target["history"]
         desired = build_desired_history(source["history"], actual, _get_now_micros())
@@ -180,7 +180,7 @@ class VersionedSecrets(UnversionedSecrets):
         versions: list[Body] = []
         data_bytes = 0
         for number, version in index_versions(desired).items():
-            if version["destroyed"] or _has_data(target_versions.get(number), version):
+            if version["destroyed"] or _target_has_data(target_versions.get(number), version):
                 versions.append(version)
                 continue
             if data_bytes > REQUEST_DATA_BYTES_MAX:
@@ -213,18 +213,18 @@ class VersionedSecrets(UnversionedSecrets):
         response = await self.migration.source.read(f"{self._mount}data/{name}", {"version": str(number)})
         if response is None or parse_micros(response["metadata"]["created_time"]) != version["created"]:
             raise ItemFailed(f"version {number} changed on the source while it was copied; run the import again")
-        self.migration.copied_digests[self.locate(name), number, version["created"]] = _digest_data(response)
+        self.migration.copied_digests[self.build_report_path(name), number, version["created"]] = _digest_data(response)
         return write_json(response["data"] or {})
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
-        """Return the digest of every readable version. One that was just copied is not read from the source again."""
+        """Return the digest of every readable version. For the source, use the digests cached during the copy."""
         digests = []
         now = _get_now_micros()
         cached_digests = self.migration.copied_digests if server is self.migration.source else {}
         for number, version in index_versions(source["history"]).items():
             if version["destroyed"] or _is_deleted(version, now):
                 continue
-            digest = cached_digests.get((self.locate(name), number, version["created"]))
+            digest = cached_digests.get((self.build_report_path(name), number, version["created"]))
             if digest is None:
                 digest = _digest_data(await server.read(f"{self._mount}data/{name}", {"version": str(number)}))
             digests.append(digest)

@@ -115,7 +115,7 @@ class Mounts(Collection):
         tuning = {field: value for field, value in source.items() if field != "type"}
         path = f"sys/{name}" if name.startswith("auth/") else f"sys/mounts/{name}"
         if target is not None:
-            if "user_lockout_config" in target:  # a tune request merges these
+            if "user_lockout_config" in target:  # a tune request merges lockout settings, so reset the unset ones
                 tuning["user_lockout_config"] = dict.fromkeys(_LOCKOUT_REQUEST_FIELDS.values(), 0) | source.get(
                     "user_lockout_config", {}
                 )

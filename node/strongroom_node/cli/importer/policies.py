@@ -50,7 +50,7 @@ class ACLPolicies(PasswordPolicies):
         """Return the names of the policies that can be written."""
         return [name for name in await super().list_names() if name not in _IMMUTABLE_POLICIES]
 
-    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+    async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the accessors in the source's templates."""
         accessors = self.migration.accessors
         desired = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
@@ -83,4 +83,6 @@ class ACLPolicies(PasswordPolicies):
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Write the translated text."""
-        await self.migration.target.write(self.prefix + name, (await self.project(name, source, target))[0])
+        await self.migration.target.write(
+            self.prefix + name, (await self.build_comparable_states(name, source, target))[0]
+        )

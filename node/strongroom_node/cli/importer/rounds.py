@@ -88,7 +88,7 @@ def _describe_status(status: Status, item_state: _ItemState, *, is_recorded: boo
 
 
 class Round:
-    """A pass over all collections. `outcomes` has the items that were not equal, by path; `totals` counts all."""
+    """A pass over all collections. `outcomes` has the items that differed, by path; `totals` counts items by kind."""
 
     def __init__(self, state: ImportState, mode: Mode, progress: ProgressLine) -> None:
         self.state = state
@@ -109,7 +109,7 @@ class Round:
             try:
                 listings.append((collection, await collection.list_names()))
             except ItemFailed as error:
-                self.outcomes[collection.locate("")] = Outcome(collection.kind, Status.FAILED, str(error))
+                self.outcomes[collection.build_report_path("")] = Outcome(collection.kind, Status.FAILED, str(error))
         total = sum(len(names) for _, names in listings)
         visited_count = 0
         for collection, names in listings:
@@ -130,7 +130,7 @@ class Round:
             if missing_names := self._missing_names.get(collection):  # these may have been deleted after the listing
                 with suppress(ItemFailed):
                     names.extend(missing_names.difference(await collection.list_names()))
-            self._unlisted_paths.update(map(collection.locate, names))
+            self._unlisted_paths.update(map(collection.build_report_path, names))
             await self._visit_items(collection, names, 0, len(names))
         if self.mode is Mode.COPY:
             for collection, name in list(self._failed):
@@ -166,7 +166,7 @@ class Round:
         except (LookupError, TypeError, ValueError) as error:  # the message could repeat a value
             status = Status.FAILED
             reason = f"unexpected response format ({type(error).__name__})"
-        path = collection.locate(name)
+        path = collection.build_report_path(name)
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
         else:
@@ -175,7 +175,11 @@ class Round:
 
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
         source = await collection.read(collection.migration.source, name)
-        if source is None and not collection.lists_absent_items and collection.locate(name) not in self._unlisted_paths:
+        if (
+            source is None
+            and not collection.may_list_absent_items
+            and collection.build_report_path(name) not in self._unlisted_paths
+        ):
             self._missing_names.setdefault(collection, set()).add(name)
             return Status.FAILED, "the source lists this name, but returns nothing for it"
         item_state = await self._read(collection, name, source)
@@ -205,7 +209,7 @@ class Round:
         return status, ""
 
     async def _copy(self, collection: Collection, name: str, item_state: _ItemState, baseline: Baseline) -> None:
-        """Record the intent, write, and record the result. A resumed import thus recognizes its own write."""
+        """Write an item. Its expected state is recorded first, so that a resumed import recognizes its own write."""
 
         def record_intent(document: Body | None) -> None:
             nonlocal baseline
@@ -230,7 +234,7 @@ class Round:
         target = None if collection.is_target_missing else await collection.read(collection.migration.target, name)
         if source is None:
             return _ItemState(None, target, None, target)
-        return _ItemState(source, target, *await collection.project(name, source, target))
+        return _ItemState(source, target, *await collection.build_comparable_states(name, source, target))
 
     def _observe(self, item_state: _ItemState) -> Observation:
         return Observation(*map(self.state.fingerprint, item_state))

@@ -30,7 +30,7 @@ _READ_ONLY_FIELDS: Final = frozenset({"name", "key", "role_id", "status", "token
 """Response fields that are not reported as omitted if the target does not accept them."""
 
 _IMPLIED_DEFAULTS: Final = {"issuer_ref": "default"}
-"""OpenBao's default values that match the target's behaviour, so a target that lacks the field omits nothing."""
+"""OpenBao defaults that match the target's behaviour, so they are not reported if the target lacks the field."""
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -79,13 +79,13 @@ class SettingCollection(Collection):
         self._mount = self.location = mount
         self._spec = spec
         self._is_mount_new = is_mount_new
-        self._is_single = not spec.path.endswith("/")
+        self._is_singleton = not spec.path.endswith("/")
         self._fields: dict[str, str] | None = None
-        self.can_delete = not self._is_single
+        self.can_delete = not self._is_singleton
 
     async def list_names(self) -> list[str]:
         """Return the names under the prefix, or one empty name for a configuration that exists."""
-        if not self._is_single:
+        if not self._is_singleton:
             return await self.migration.source.list_tree(self._mount + (self._spec.list_path or self._spec.path))
         return [] if await self.read(self.migration.source, "") is None else [""]
 
@@ -140,7 +140,7 @@ class SettingCollection(Collection):
             self.report_omission(name, f"settings that the target does not have: {', '.join(unsupported_fields)}")
         return {field: value for field, value in source.items() if field in fields}
 
-    async def project(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
+    async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Reduce both sides to the fields that the source returns and the target accepts."""
         if self.is_target_missing:
             return source, None
@@ -153,25 +153,27 @@ class SettingCollection(Collection):
         return normalize(source), None if target is None else normalize(target)
 
     def check_importable(self, _name: str, source: Body, target: Body | None) -> None:
-        """Reject a setting that needs a secret that the source withholds, or whose write would erase the target's."""
+        """Reject a setting that needs a secret the source withholds, or whose write would erase the target's secret."""
         if self._spec.is_manual and (self._needs_secret(source) or self._needs_secret(target or {})):
             raise NotImportable(f"the source does not return {self._spec.secret}: write this configuration yourself")
 
     def is_default(self, _name: str, target: Body) -> bool:
         """Return whether a configuration has never been written."""
-        return self._is_single and (self._is_mount_new or not any(value and value != "0s" for value in target.values()))
+        return self._is_singleton and (
+            self._is_mount_new or not any(value and value != "0s" for value in target.values())
+        )
 
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Write the fields. If a new item got a default for a field that is empty on the source, clear it."""
         await self._write_fields(name, source, target)
         if target is None and (created_document := await self.read(self.migration.target, name)) is not None:
-            desired, actual = await self.project(name, source, created_document)
+            desired, actual = await self.build_comparable_states(name, source, created_document)
             if actual and actual.keys() - desired.keys():
                 record_intent(actual)
                 await self._write_fields(name, source, created_document)
 
     async def _write_fields(self, name: str, source: Body, target: Body | None) -> None:
-        """Write the fields. An empty value is sent only to clear the target's, because some paths reject it."""
+        """Write the fields. Some paths reject empty values, so they are sent only to clear a field on the target."""
         fields = await self._load_fields(name)
         body = {}
         for field, value in self._select_fields(name, source, fields).items():
@@ -198,7 +200,7 @@ class AppRoles(SettingCollection):
 
 
 class UserpassUsers(SettingCollection):
-    """Userpass users. A new one has no password; a password that was set on the target stays."""
+    """Userpass users. A new user has no password; a password that was set on the target is preserved."""
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
         user = await server.read(self.prefix + name)

@@ -41,14 +41,14 @@ class ValueSource:
         return self.parameters["initialize_name"], self.parameters[f"{self.kind}_name"]
 
 
-def decode_value(value: Value, report: NoticeCollector) -> Any:
+def decode_value(value: Value, collector: NoticeCollector) -> Any:
     """Convert an HCL value to scalars, lists, dicts and `ValueSource`s. Raises HCLError."""
     if isinstance(value, Literal):
         return value.value
     if isinstance(value, ListValue):
-        return [decode_value(element, report) for element in value.items]
-    if value.named("eval_source") or value.named("eval_type"):
-        return _decode_source(value, report)
+        return [decode_value(element, collector) for element in value.items]
+    if value.find_all("eval_source") or value.find_all("eval_type"):
+        return _decode_source(value, collector)
     decoded: dict[str, Any] = {}
     for item in value.items:
         target = decoded
@@ -59,7 +59,7 @@ def decode_value(value: Value, report: NoticeCollector) -> Any:
         name = item.keys[-1].text
         if name in target:
             raise HCLError(item.position, f"{name} is set twice")
-        target[name] = decode_value(item.value, report)
+        target[name] = decode_value(item.value, collector)
     return decoded
 
 
@@ -71,7 +71,7 @@ def require_known_keys(block: ObjectValue, names: Collection[str]) -> None:
             raise HCLError(item.position, f"unknown field {item.name}", hint)
 
 
-def _decode_source(block: ObjectValue, report: NoticeCollector) -> ValueSource:
+def _decode_source(block: ObjectValue, collector: NoticeCollector) -> ValueSource:
     kind = _read_choice(block, "eval_source", _PARAMETERS)
     type_name = _read_choice(block, "eval_type", _CONVERTERS)
     required, optional = _PARAMETERS[kind]
@@ -82,13 +82,13 @@ def _decode_source(block: ObjectValue, report: NoticeCollector) -> ValueSource:
     if (value := block.find("data")) is not None:
         if not isinstance(value, ObjectValue):
             raise HCLError(value.position, "data must be a map")
-        parameters["data"] = decode_value(value, report)
+        parameters["data"] = decode_value(value, collector)
     if (value := block.find("field_selector")) is not None:
-        steps = [decode_value(step, report) for step in (value.items if isinstance(value, ListValue) else (value,))]
+        steps = [decode_value(step, collector) for step in (value.items if isinstance(value, ListValue) else (value,))]
         if not all(type(step) in {str, int} for step in steps):
             raise HCLError(value.position, "field_selector must be a name, or a list of names and indexes")
         parameters["field_selector"] = steps
-    return ValueSource(kind, type_name, parameters, report.locate(block.position))
+    return ValueSource(kind, type_name, parameters, collector.locate(block.position))
 
 
 def _read_required(block: ObjectValue, name: str) -> str:

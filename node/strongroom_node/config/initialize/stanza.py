@@ -53,18 +53,18 @@ class InitialRequest:
 
 
 def decode_initialize(
-    block: Block, earlier_requests: Sequence[InitialRequest], report: NoticeCollector
+    block: Block, earlier_requests: Sequence[InitialRequest], collector: NoticeCollector
 ) -> list[InitialRequest]:
     """Return the requests of a stanza, which may refer to `earlier_requests`. Raises HCLError."""
     stanza = _read_name(block, "initialize", {request.stanza for request in earlier_requests})
     require_known_keys(block.body, ("request", "when"))
     earlier_keys = {request.key for request in earlier_requests}
-    condition = _decode_field(block.body, "when", earlier_keys, report) if block.body.named("when") else True
+    condition = _decode_field(block.body, "when", earlier_keys, collector) if block.body.find_all("when") else True
     requests: list[InitialRequest] = []
     for request_block in iter_stanzas(block.body, "request"):
         name = _read_name(request_block, "request", {request.name for request in requests})
-        fields = _decode_fields(request_block, earlier_keys, report)
-        requests.append(InitialRequest(stanza, name, fields, condition, report.locate(request_block.position)))
+        fields = _decode_fields(request_block, earlier_keys, collector)
+        requests.append(InitialRequest(stanza, name, fields, condition, collector.locate(request_block.position)))
         earlier_keys.add((stanza, name))
     if not requests:
         raise HCLError(block.position, f'initialize "{stanza}" has no request')
@@ -79,27 +79,31 @@ def _read_name(block: Block, kind: str, used_names: Collection[str]) -> str:
     return block.labels[0]
 
 
-def _decode_fields(block: Block, earlier_keys: Collection[tuple[str, str]], report: NoticeCollector) -> dict[str, Any]:
+def _decode_fields(
+    block: Block, earlier_keys: Collection[tuple[str, str]], collector: NoticeCollector
+) -> dict[str, Any]:
     require_known_keys(block.body, FIELD_TYPES)
-    fields = {item.name: _decode_field(block.body, item.name, earlier_keys, report) for item in block.body.items}
+    fields = {item.name: _decode_field(block.body, item.name, earlier_keys, collector) for item in block.body.items}
     for name in ("operation", "path"):
         if not fields.get(name):
             raise HCLError(block.position, f"{name} is missing")
     if isinstance(fields["operation"], str) and fields["operation"] not in OPERATIONS:
-        raise HCLError(block.body.named("operation")[0].position, f"operation must be one of {', '.join(OPERATIONS)}")
+        raise HCLError(
+            block.body.find_all("operation")[0].position, f"operation must be one of {', '.join(OPERATIONS)}"
+        )
     return fields
 
 
 def _decode_field(
-    body: ObjectValue, name: str, earlier_keys: Collection[tuple[str, str]], report: NoticeCollector
+    body: ObjectValue, name: str, earlier_keys: Collection[tuple[str, str]], collector: NoticeCollector
 ) -> Any:
     """Decode a field, and check its type and that it refers only to the requests in `earlier_keys`."""
-    item, *duplicates = body.named(name)
+    item, *duplicates = body.find_all(name)
     if duplicates:
         raise HCLError(duplicates[0].position, f"{name} is set twice")
     if len(item.keys) > 1:
         raise HCLError(item.keys[1].position, f"{name} does not accept a label")
-    value = decode_value(item.value, report)
+    value = decode_value(item.value, collector)
     for source in iter_sources(value):
         if source.kind in {"request", "response"} and source.request_key not in earlier_keys:
             stanza, request = source.request_key

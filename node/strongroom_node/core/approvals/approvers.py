@@ -66,16 +66,16 @@ class Approvers:
     def _resolve_context(self, participant: Participant, namespace: str) -> IdentityContext | None:
         """Return a participant's identity in a namespace.
 
-        Returns None if the participant has no active entity, or if its home is a descendant of that namespace.
+        Returns None if the participant has no active entity, or if its token is from a descendant of `namespace`.
         """
-        homes = list(self._stores)
-        home_depth = homes.index(participant.namespace)
-        target_depth = homes.index(namespace)
-        if not participant.entity_id or home_depth > target_depth:
+        namespace_ids = list(self._stores)
+        participant_depth = namespace_ids.index(participant.namespace)
+        target_depth = namespace_ids.index(namespace)
+        if not participant.entity_id or participant_depth > target_depth:
             return None
         entity = self._stores[participant.namespace].resolve(participant.entity_id)
         if not entity.is_active:
             return None
-        for home in homes[home_depth + 1 : target_depth + 1]:
-            entity = self._stores[home].resolve_guest(entity)
+        for namespace_id in namespace_ids[participant_depth + 1 : target_depth + 1]:
+            entity = self._stores[namespace_id].resolve_guest(entity)
         return entity.context

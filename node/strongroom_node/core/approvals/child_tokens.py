@@ -12,7 +12,7 @@ _WILDCARD: Final = re.compile(r"[*+]")
 
 
 @dataclass(frozen=True, slots=True)
-class ChildAccess:
+class ChildTokenAccess:
     """Estimates where a new token has access. If in doubt, it assumes access.
 
     `has_spellings` returns whether a path contains a name with several spellings. `is_in_child_namespace` returns
@@ -26,14 +26,14 @@ class ChildAccess:
 
     def may_reach(self, pattern: str) -> bool:
         """Return whether the token, or a token that it creates, may have access to a path that a pattern matches."""
-        literal = _WILDCARD.split(pattern, 1)[0]
-        directory = get_folder(literal)
+        literal_prefix = _WILDCARD.split(pattern, 1)[0]
+        directory = get_folder(literal_prefix)
         if self._may_create_tokens():  # a role or sudo can give its children any policy
             return True
         if directory and self.is_in_child_namespace(directory):
             # The entity's groups there grant access that this ACL lacks, and so does creating a token there.
             return self.has_entity or self.acl.may_grant_below(directory.partition("/")[0] + "/")
-        if literal == pattern and not self.has_spellings(pattern):
+        if literal_prefix == pattern and not self.has_spellings(pattern):
             return self._has_capabilities(pattern.removesuffix("/"), pattern.removesuffix("/") + "/")
         return not directory or self.acl.may_grant_below(directory)
 

@@ -28,7 +28,7 @@ class RequiredFactor(msgspec.Struct, frozen=True):
 
 
 class Participant(msgspec.Struct, frozen=True):
-    """A caller that has requested, approved or denied, at `time` in Unix seconds. `namespace` is its token's home."""
+    """A requester, approver or denier. `time` is when it acted, in Unix seconds; `namespace` issued its token."""
 
     entity_id: str
     entity_name: str
@@ -68,12 +68,12 @@ decode_config: Final = msgspec.json.Decoder(ControlGroupConfig).decode
 
 def list_factors(decision: Decision, entry: TokenEntry) -> tuple[RequiredFactor, ...]:
     """Return the distinct factors that a decision requires of the caller with this token."""
-    homes = _list_homes(decision.control_group_namespaces, len(decision.control_groups), entry)
+    namespace_ids = _list_policy_namespace_ids(decision.control_group_namespaces, len(decision.control_groups), entry)
     factors = (
         RequiredFactor(
-            factor.name, factor.approvals, factor.group_names, factor.group_ids, factor.self_authorization, home
+            factor.name, factor.approvals, factor.group_names, factor.group_ids, factor.self_authorization, namespace_id
         )
-        for group, home in zip(decision.control_groups, homes, strict=True)
+        for group, namespace_id in zip(decision.control_groups, namespace_ids, strict=True)
         for factor in group.factors
     )
     return tuple(dict.fromkeys(factors))
@@ -81,12 +81,14 @@ def list_factors(decision: Decision, entry: TokenEntry) -> tuple[RequiredFactor,
 
 def list_mfa_methods(decision: Decision, entry: TokenEntry) -> tuple[str, ...]:
     """Return the MFA methods that a decision requires, each prefixed with the namespace of its policy."""
-    homes = _list_homes(decision.mfa_namespaces, len(decision.mfa_methods), entry)
-    return tuple(f"{home}/{method}" for method, home in zip(decision.mfa_methods, homes, strict=True))
+    namespace_ids = _list_policy_namespace_ids(decision.mfa_namespaces, len(decision.mfa_methods), entry)
+    return tuple(
+        f"{namespace_id}/{method}" for method, namespace_id in zip(decision.mfa_methods, namespace_ids, strict=True)
+    )
 
 
-def _list_homes(namespaces: tuple[Namespace, ...], count: int, entry: TokenEntry) -> list[str]:
-    return [namespace.token_home for namespace in namespaces] or [entry.namespace] * count
+def _list_policy_namespace_ids(namespaces: tuple[Namespace, ...], count: int, entry: TokenEntry) -> list[str]:
+    return [namespace.token_namespace_id for namespace in namespaces] or [entry.namespace] * count
 
 
 def derive_client_hash(entry: TokenEntry, entity_id: str) -> str:

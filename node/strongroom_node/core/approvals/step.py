@@ -69,8 +69,8 @@ class ApprovalState:
 class ApprovalStep:
     """Defers and runs one namespace's controlled requests: those that need a control group's approval.
 
-    `run_request` sends a request through the whole pipeline. `find_home` returns the step of a token's namespace, or
-    None for a token of this namespace.
+    `run_request` sends a request through the whole pipeline. `find_home_step` returns the `ApprovalStep` of the
+    namespace that issued a token, or None for a token of this namespace.
     """
 
     def __init__(
@@ -80,14 +80,14 @@ class ApprovalStep:
         events: ScopedEventSender,
         now: Callable[[], float],
         run_request: Callable[[Request], Awaitable[Response | None]],
-        find_home: Callable[[str], "ApprovalStep | None"],
+        find_home_step: Callable[[str], "ApprovalStep | None"],
     ) -> None:
         self.store = store
         self._acl_resolver = acl_resolver
         self._events = events
         self._now = now
         self._run_request = run_request
-        self._find_home = find_home
+        self._find_home_step = find_home_step
 
     @property
     def approvers(self) -> Approvers:
@@ -117,8 +117,8 @@ class ApprovalStep:
 
     # --- in the policy step
 
-    def admit(self, request: Request, decision: Decision) -> None:
-        """Mark a request as controlled. Raises RequestError if it could never run."""
+    def mark_needs_approval(self, request: Request, decision: Decision) -> None:
+        """Mark a request as needing approval. Raises RequestError if it could not run even when approved."""
         declaration = request.declaration
         if declaration is not None and (declaration.where is Where.LOCAL or declaration.streams):
             raise PermissionDenied(
@@ -145,7 +145,10 @@ class ApprovalStep:
     # --- before the engine is called
 
     async def defer_or_claim(self, request: Request, mount: Mount) -> Response | None:
-        """Return the response for a request that needs approval, or None if the request may run."""
+        """Defer a request that needs approval and return its response, or claim an approved one and return None.
+
+        Claiming deletes the stored request, so that it runs at most once.
+        """
         state: ApprovalState = request.approval
         if request.auth is None:
             raise PermissionDenied
@@ -213,12 +216,12 @@ class ApprovalStep:
     # --- for `sys/wrapping/unwrap`
 
     def is_pending(self, token: str) -> bool:
-        """Return whether a token of any namespace is the wrapping token of a controlled request."""
-        return (self._find_home(token) or self).store.find_by_token(token) is not None
+        """Return whether a token of any namespace is the wrapping token of a request pending approval."""
+        return (self._find_home_step(token) or self).store.find_by_token(token) is not None
 
     async def execute(self, unwrap_request: Request, token: str) -> Response | None:
         """Run the approved request of a wrapping token, and return its encoded response. Raises RequestError."""
-        if (home_step := self._find_home(token)) is not None:
+        if (home_step := self._find_home_step(token)) is not None:
             return await home_step.execute(unwrap_request, token)
         pending = self.store.find_by_token(token)
         if pending is None:

@@ -76,7 +76,7 @@ class ApprovalStore:
         return self._read_record(self._tokens.lookup_accessor(accessor))
 
     def find_by_key(self, key: str) -> PendingRequest | None:
-        """Return a request by one of the results of `list_keys`, unless its token is gone."""
+        """Return the request for a key from `list_keys`, or None if its token has expired or was revoked."""
         return self._read_record(self._tokens.lookup_key(key))
 
     def list_keys(self) -> list[str]:

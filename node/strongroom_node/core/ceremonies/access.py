@@ -1,4 +1,4 @@
-"""Which ceremonies may be performed without a token: Vault 2.0's `enable_unauthenticated_access`."""
+"""Vault 2.0's `enable_unauthenticated_access`: which ceremonies (operations with key shares) need no token."""
 
 from collections.abc import Collection
 from enum import StrEnum

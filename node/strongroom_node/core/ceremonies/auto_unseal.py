@@ -57,7 +57,7 @@ class AutoUnsealer:
         unseal_barrier: Callable[[bytes], Awaitable[None]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Prepare for auto-unseal.
+        """Create the unsealer without starting it.
 
         `unseal_barrier` receives the root key and acquires the ceremony lock. It is a no-op once `is_finished` is set.
         """

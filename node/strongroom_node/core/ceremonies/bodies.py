@@ -1,4 +1,4 @@
-"""Request bodies that start and advance ceremonies. As in Go's JSON decoder, null means "not provided"."""
+"""Request bodies of init, unseal, rekey, generate-root and join. As in Go, a JSON null means "not provided"."""
 
 from typing import Any, TypeVar
 

@@ -1,4 +1,4 @@
-"""Dispatches ceremony requests by path and method.
+"""Dispatches ceremony requests (init, unseal, rekey and root token generation) by path and method.
 
 `http/local.py` calls this for init, unseal and seal status; the `sys/` engine calls it for the rest, with or without a
 token.

@@ -83,7 +83,7 @@ class GenerateRoot:
         await self._key_store.run_exclusive(lambda: self._cancel_attempt(is_authorized=is_authorized))
 
     async def submit_share(self, share: bytes, nonce: str, *, is_authorized: bool = False) -> dict[str, Any]:
-        """Submit one share. The last one returns the token, masked or encrypted. Raises BadRequest.
+        """Submit one share. The last one returns the token, XORed with the OTP or PGP-encrypted. Raises BadRequest.
 
         After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
         are kept if they are fewer than the threshold.
@@ -113,7 +113,7 @@ class GenerateRoot:
             share_plan = self._key_store.read_share_plan()
             if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
-            shares = attempt.offer(nonce, share, share_plan.threshold, is_authenticated=is_authorized)
+            shares = attempt.submit_share(nonce, share, share_plan.threshold, is_authenticated=is_authorized)
         if shares is None:
             return self._build_response(attempt, len(attempt.shares), "")
         with translate_errors("failed to compute root key: "):

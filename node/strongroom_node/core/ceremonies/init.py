@@ -37,7 +37,7 @@ _REINITIALIZE_ADVICE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class InitRequest:
-    """A validated init request. `plan` applies to the unseal key or, with auto-unseal, to the recovery key."""
+    """A validated init request. `plan` has the share count and threshold of the unseal key or the recovery key."""
 
     plan: SharePlan
     recipients: tuple[PGPRecipient, ...] = ()
@@ -117,7 +117,7 @@ def _apply_to_recovery_keys(body: InitBody, seal_type: str) -> tuple[InitBody, t
 async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> InitKeys:
     """Generate the keys, store them in one commit, and return the shares. Call with the ceremony lock held.
 
-    Everything that can fail happens before the commit: a store whose shares were never returned would be lost.
+    Everything that can fail happens before the commit: if the shares were never returned, no one could unseal.
     """
     root_key = key_store.generate_key()
     combined_key = key_store.generate_key()

@@ -1,7 +1,7 @@
 """Seal migration: from the seal that wrapped the stored keys to the configured one.
 
 Key holders keep their shares. The combined key is the unseal key of a Shamir seal and the recovery key of an
-auto-unseal seal. It only changes roles, so no new shares have to be distributed.
+auto-unseal seal. A migration reuses that key, so no new shares have to be distributed.
 
 All records change in one commit. The root key does not change, so unsealed nodes stay unsealed.
 """
@@ -27,7 +27,7 @@ class SealMigration:
     def __init__(self, key_store: RootKeyStore) -> None:
         self._key_store = key_store
         self._records: Mapping[str, bytes | None] | None = None
-        self._replaced_record: bytes | None = None
+        self._old_wrapped_root_key: bytes | None = None
 
     @property
     def is_pending(self) -> bool:
@@ -55,7 +55,7 @@ class SealMigration:
         key_store = self._key_store
         with translate_errors("the new seal failed to wrap the keys: "):
             records = await key_store.build_seal_records(key_store.seal, root_key, combined_key)
-        self._records, self._replaced_record = records, key_store.barrier.get_plain(ROOT_KEY_PATH)
+        self._records, self._old_wrapped_root_key = records, key_store.barrier.get_plain(ROOT_KEY_PATH)
 
     async def commit(self) -> None:
         """Write the prepared records, if any. A standby keeps them until it can write.
@@ -65,7 +65,8 @@ class SealMigration:
         key_store = self._key_store
         if self._records is None:
             return
-        if key_store.barrier.get_plain(ROOT_KEY_PATH) != self._replaced_record:  # another node has migrated, or rekeyed
+        if key_store.barrier.get_plain(ROOT_KEY_PATH) != self._old_wrapped_root_key:
+            # Another node has migrated or rekeyed.
             self.reset()
             return
         old_seal_type = key_store.active_seal.kind
@@ -79,4 +80,4 @@ class SealMigration:
 
     def reset(self) -> None:
         """Drop the prepared records."""
-        self._records = self._replaced_record = None
+        self._records = self._old_wrapped_root_key = None

@@ -28,7 +28,7 @@ Raises Unavailable, in which case nothing is replaced.
 
 
 async def build_no_records(_root_key: bytes) -> Mapping[str, bytes | None]:
-    """Return no extra records, for a root key on which nothing else depends."""
+    """Return no extra records; the default `OnRootKeyChange` callback."""
     return {}
 
 
@@ -97,7 +97,7 @@ class Rekey:
     async def create_first_recovery_keys(self, body: RekeyBody) -> dict[str, Any]:
         """Generate the first recovery keys, for which there are no old shares to collect. Raises BadRequest.
 
-        The caller must have checked a token, which is the only authorization.
+        The caller must have authorized the request's token, because no key shares authorize this operation.
         """
         _check_pgp_keys(body)
         parameters = await self._validate_request(body)
@@ -213,7 +213,9 @@ class Rekey:
             if share_plan == NO_PLAN:
                 raise CeremonyRejected("no recovery key found")
             operation_name = "rekey" if self._is_recovery else "generation"
-            shares = progress.offer(nonce, share, share_plan.threshold, operation_name, is_authenticated=is_authorized)
+            shares = progress.submit_share(
+                nonce, share, share_plan.threshold, operation_name, is_authenticated=is_authorized
+            )
         if shares is None:
             return self.get_status()
         await self._authenticate(shares, share_plan.threshold)
@@ -224,7 +226,7 @@ class Rekey:
         with translate_errors():
             check_share(share)
             progress = self._require_started("rekey")
-            shares = progress.offer_verification(nonce, share, is_authenticated=is_authorized)
+            shares = progress.submit_verification_share(nonce, share, is_authenticated=is_authorized)
         if shares is None:
             return self.get_verification_status()
         try:

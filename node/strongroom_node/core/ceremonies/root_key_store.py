@@ -41,6 +41,7 @@ _RECOVERY_PURPOSE: Final = b"recovery\x00"
 _JOIN_PURPOSE: Final = b"join\x00"
 _PROBE_PURPOSE: Final = b"probe\x00"
 NO_PLAN: Final = SharePlan(0, 0)
+"""The share count and threshold when no key shares exist, as in a cluster initialized without recovery keys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ class NodeInfo:
 
 
 class RootKeyStore:
-    """The barrier, its seal, and the lock that every ceremony holds while it changes either."""
+    """The barrier, its seal, and the lock that a ceremony (init, unseal, rekey, ...) holds while it changes them."""
 
     def __init__(
         self,
@@ -76,7 +77,7 @@ class RootKeyStore:
         self.entropy = entropy
         self._old_seal_record: bytes | None = None  # a stored root key that is known to be wrapped by `old_seal`
         self._lock = asyncio.Lock()
-        self._steps: set[asyncio.Future[Any]] = set()
+        self._step_tasks: set[asyncio.Future[Any]] = set()
 
     async def run_exclusive(self, step: Callable[[], Awaitable[T]]) -> T:
         """Run one ceremony step under the lock and to completion, even if the caller is canceled.
@@ -85,8 +86,8 @@ class RootKeyStore:
         rotation.
         """
         task = asyncio.ensure_future(self._run_locked(step))
-        self._steps.add(task)
-        task.add_done_callback(self._discard_step)
+        self._step_tasks.add(task)
+        task.add_done_callback(self._discard_step_task)
         return await asyncio.shield(task)
 
     @property
@@ -110,7 +111,7 @@ class RootKeyStore:
             try:
                 await self._unwrap_record(ROOT_KEY_PATH, _ROOT_PURPOSE, self.seal)
             except UnwrapFailed:
-                self._old_seal_record = wrapped_root  # applies only while the stored record is still this one
+                self._old_seal_record = wrapped_root  # valid until the stored root key changes
         return self.active_seal
 
     def read_share_plan(self) -> SharePlan:
@@ -144,13 +145,13 @@ class RootKeyStore:
 
     async def build_root_records(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
         """Build the records of `root_key` and of the join key derived from it. Only a Shamir seal uses `unseal_key`."""
-        return await _wrap_root(_apply_unseal_key(self.seal, unseal_key), root_key)
+        return await _wrap_root_and_join_keys(_apply_unseal_key(self.seal, unseal_key), root_key)
 
     async def build_recovery_records(
         self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
     ) -> dict[str, bytes]:
         """Build the records of the recovery key: wrapped by `seal`, its share counts, and its verifier."""
-        blob = await _wrap_verified(seal, _RECOVERY_PURPOSE + recovery_key)
+        blob = await _wrap_and_verify(seal, _RECOVERY_PURPOSE + recovery_key)
         return {
             RECOVERY_KEY_PATH: blob,
             RECOVERY_CONFIG_PATH: self.encode_share_plan(plan, "shamir"),
@@ -164,7 +165,9 @@ class RootKeyStore:
         auto-unseal seal or the unseal key of a Shamir seal.
         """
         plan = self.read_share_plan()
-        records: dict[str, bytes | None] = {**await _wrap_root(_apply_unseal_key(seal, combined_key), root_key)}
+        records: dict[str, bytes | None] = {
+            **await _wrap_root_and_join_keys(_apply_unseal_key(seal, combined_key), root_key)
+        }
         if seal.stores_keys:
             records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), seal.kind)
             return records | await self.build_recovery_records(seal, combined_key, plan, root_key)
@@ -303,7 +306,7 @@ class RootKeyStore:
             blob = self.barrier.get_plain(path)
             if blob is not None and not self.seal.is_current(blob):
                 with await self.seal.unwrap(blob) as plaintext:
-                    records[path] = await _wrap_verified(self.seal, plaintext.reveal())
+                    records[path] = await _wrap_and_verify(self.seal, plaintext.reveal())
         if RECOVERY_KEY_PATH in records or self._read_current_verifier() is None:
             records |= await self.rebuild_verifier(self.barrier.keys.root_key(), records.get(RECOVERY_KEY_PATH))
         return records
@@ -318,8 +321,8 @@ class RootKeyStore:
         async with self._lock:
             return await step()
 
-    def _discard_step(self, step: asyncio.Future[Any]) -> None:
-        self._steps.discard(step)
+    def _discard_step_task(self, step: asyncio.Future[Any]) -> None:
+        self._step_tasks.discard(step)
         if not step.cancelled():
             step.exception()  # mark as retrieved: the caller has seen it, or was canceled
 
@@ -372,8 +375,8 @@ class RootKeyStore:
 
 
 async def wrap_probe(seal: Seal) -> bytes:
-    """Wrap a random value for `check_probe`, and verify the round trip. Raises SealError."""
-    return await _wrap_verified(seal, _PROBE_PURPOSE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
+    """Return a probe for `check_probe`: a random test key, wrapped and verified by the seal. Raises SealError."""
+    return await _wrap_and_verify(seal, _PROBE_PURPOSE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
 
 
 async def check_probe(seal: Seal, probe: bytes) -> None:
@@ -382,11 +385,11 @@ async def check_probe(seal: Seal, probe: bytes) -> None:
         await _unwrap_key(probe, _PROBE_PURPOSE, seal)
 
 
-async def _wrap_root(seal: Seal, root_key: bytes) -> dict[str, bytes]:
+async def _wrap_root_and_join_keys(seal: Seal, root_key: bytes) -> dict[str, bytes]:
     """Wrap the root key and the join key derived from it, and return both records by path."""
     return {
-        ROOT_KEY_PATH: await _wrap_verified(seal, _ROOT_PURPOSE + root_key),
-        JOIN_KEY_PATH: await _wrap_verified(seal, _JOIN_PURPOSE + derive_join_key(root_key).reveal()),
+        ROOT_KEY_PATH: await _wrap_and_verify(seal, _ROOT_PURPOSE + root_key),
+        JOIN_KEY_PATH: await _wrap_and_verify(seal, _JOIN_PURPOSE + derive_join_key(root_key).reveal()),
     }
 
 
@@ -412,7 +415,7 @@ def _apply_unseal_key(seal: Seal, unseal_key: bytes | None) -> Seal:
     return seal.with_key(unseal_key) if isinstance(seal, ShamirSeal) and unseal_key is not None else seal
 
 
-async def _wrap_verified(seal: Seal, payload: bytes) -> bytes:
+async def _wrap_and_verify(seal: Seal, payload: bytes) -> bytes:
     """Wrap `payload` with the seal, and verify that the result unwraps.
 
     A KMS may permit encryption but not decryption. That would otherwise show only at the next start, when the key is

@@ -10,7 +10,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import (
     INTERVAL_SECONDS_MIN,
     OPERATIONS_MAX_DEFAULT,
-    OPERATIONS_MAX_MIN,
+    OPERATIONS_MAX_LOWER_BOUND,
     RotationConfig,
 )
 
@@ -58,8 +58,8 @@ async def configure_rotation(
     with translate_errors():
         current_config = barrier.keyring.rotation
     operations_max = current_config.operations_max if max_operations is None else max_operations
-    if not OPERATIONS_MAX_MIN <= operations_max <= OPERATIONS_MAX_DEFAULT:
-        raise BadRequest(f"max_operations must be in the range [{OPERATIONS_MAX_MIN},{OPERATIONS_MAX_DEFAULT}]")
+    if not OPERATIONS_MAX_LOWER_BOUND <= operations_max <= OPERATIONS_MAX_DEFAULT:
+        raise BadRequest(f"max_operations must be in the range [{OPERATIONS_MAX_LOWER_BOUND},{OPERATIONS_MAX_DEFAULT}]")
     try:
         interval_seconds = current_config.interval_seconds if interval is None else int(parse_duration(interval))
     except DurationInvalid as error:

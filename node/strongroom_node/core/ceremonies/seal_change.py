@@ -1,7 +1,8 @@
 """`sys/seal-change`: rewraps the keys of an unsealed cluster under the staged seal, without calling the old one.
 
-The root key comes from memory, the new seal from the configuration file, and the authorization from a threshold of
-recovery (or unseal) keys. See docs/adr/0022-online-seal-change.md.
+The staged seal is the one that a configuration reload has read, and that is not in use yet. The root key is taken
+from memory, and a threshold of recovery (or unseal) keys authorizes the change.
+See docs/adr/0022-online-seal-change.md.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -18,7 +19,7 @@ from strongroom_node.core.ceremonies.root_key_store import (
     RootKeyStore,
     wrap_probe,
 )
-from strongroom_node.core.ceremonies.seal_peers import ADOPT, CHECK, Peer, send_to_peers
+from strongroom_node.core.ceremonies.seal_peers import ADOPT_SEAL_REQUEST, CHECK_SEAL_REQUEST, Peer, send_to_peers
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.crypto.entropy import random_uuid
@@ -48,7 +49,7 @@ log = structlog.get_logger("core")
 
 @dataclass(slots=True)
 class _Attempt:
-    """One seal change. It is bound to the seal that its key holders were shown."""
+    """A seal change in progress. `seal` is the target seal, which is fixed when the attempt starts."""
 
     seal: Seal
     skip_nodes: frozenset[str]
@@ -177,7 +178,7 @@ class SealChange:
             probe = await wrap_probe(attempt.seal)
         except SealError as error:
             raise _translate_seal_error(error) from error
-        if failures := await send_to_peers(self._select_peers(attempt), CHECK, attempt.seal.kind, probe):
+        if failures := await send_to_peers(self._select_peers(attempt), CHECK_SEAL_REQUEST, attempt.seal.kind, probe):
             raise BadRequest(
                 f"these nodes could not restart under the new seal, so nothing was changed: {'; '.join(failures)}."
                 " Fix them, or start the change with their ids in skip_nodes"
@@ -186,7 +187,7 @@ class SealChange:
     async def _wait_for_nodes_to_apply(self, attempt: _Attempt) -> list[str]:
         """Wait until the other nodes have applied the change, and return warnings about those that have not."""
         warnings = []
-        if failures := await send_to_peers(self._select_peers(attempt), ADOPT, attempt.seal.kind):
+        if failures := await send_to_peers(self._select_peers(attempt), ADOPT_SEAL_REQUEST, attempt.seal.kind):
             warnings.append(_UNCONFIRMED_NODES_WARNING.format(failures="; ".join(failures)))
         if attempt.skip_nodes:
             warnings.append(_SKIPPED_NODES_WARNING.format(nodes=", ".join(sorted(attempt.skip_nodes))))

@@ -24,15 +24,15 @@ log = structlog.get_logger("core")
 class SealHealthMonitor:
     """Periodic health checks of a seal.
 
-    `maintain` rewraps the stored keys if necessary. It runs after each successful check, and is retried after a
+    `rewrap_keys` rewraps the stored keys if necessary. It runs after each successful check, and is retried after a
     StorageError.
     """
 
     def __init__(
-        self, seal: Seal, maintain: Callable[[], Awaitable[None]], clock: Callable[[], float] = time.monotonic
+        self, seal: Seal, rewrap_keys: Callable[[], Awaitable[None]], clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._seal = seal
-        self._maintain = maintain
+        self._rewrap_keys = rewrap_keys
         self._clock = clock
         self._unhealthy_since: float | None = None
 
@@ -58,7 +58,7 @@ class SealHealthMonitor:
             log.info("seal is healthy again", kind=self._seal.kind, after_seconds=round(self.unreachable_seconds))
             self._unhealthy_since = None
         try:
-            await self._maintain()
+            await self._rewrap_keys()
         except StorageError as error:
             log.warning("rewrapping the stored keys failed", kind=self._seal.kind, reason=str(error))
             return UNHEALTHY_INTERVAL_SECONDS

@@ -39,7 +39,7 @@ The transfer continues afterwards, but clients time out after a minute.
 """
 
 INVITATION_TIMEOUT_SECONDS = 5.0
-"""How long an unseal request waits until this joining node is invited: enough for two join attempts."""
+"""How long an unseal request waits for an invitation (a member's response to a join attempt). Allows two attempts."""
 
 
 async def _do_nothing(*_arguments: str) -> None:
@@ -51,7 +51,7 @@ def _build_empty_node_info() -> NodeInfo:
 
 
 class SealManager:
-    """The ceremonies of one node, independent of transport. Methods return Vault's JSON or raise RequestError."""
+    """Runs a node's ceremonies, such as init, unseal and rekey. Methods return Vault's JSON or raise RequestError."""
 
     def __init__(
         self,
@@ -98,7 +98,7 @@ class SealManager:
         self.describe_self_init: Callable[[], dict[str, Any]] | None = None
         """Returns more fields for the seal status. It is set while the node initializes from its configuration."""
         self._share_plan_known = asyncio.Event()
-        """Set once the required shares are known, because this node was invited or initialized."""
+        """Set once the share count and threshold are known, because this node was invited or initialized."""
         self._seal_tasks = LoopSupervisor()  # runs until the node stops or the seal changes
         self._staging_tasks = LoopSupervisor()  # runs until the node stops
         self._health_tasks = LoopSupervisor()  # runs while the node is unsealed
@@ -137,7 +137,7 @@ class SealManager:
         await self.auto_unsealer.start(sleep)
 
     def stage_seal(self, seal: Seal | None) -> None:
-        """Stage the seal of a reloaded configuration, or none, and cancel any seal change to the previous one."""
+        """Stage the seal of a reloaded configuration (None clears it), and cancel any seal change in progress."""
         self.seal_change.reset()
         self.staged.replace(seal)
 

@@ -16,13 +16,13 @@ from strongroom_node.ha.gateway import KIND
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 
-CHECK: Final = "seal-check"
-"""Verify that the node's configured seal unwraps the payload, a probe that the new seal wrapped."""
+CHECK_SEAL_REQUEST: Final = "seal-check"
+"""Verify that the node's configured seal unwraps the payload: a test key (probe) that the new seal wrapped."""
 
-ADOPT: Final = "seal-adopt"
+ADOPT_SEAL_REQUEST: Final = "seal-adopt"
 """Apply the committed change and switch to the staged seal."""
 
-REQUEST_KINDS: Final = frozenset({CHECK, ADOPT})
+REQUEST_KINDS: Final = frozenset({CHECK_SEAL_REQUEST, ADOPT_SEAL_REQUEST})
 
 PEER_TIMEOUT_SECONDS: Final = 20.0
 """The timeout for a peer's response. It allows a few KMS calls, and both requests fit into a client's 60 s timeout."""
@@ -64,7 +64,7 @@ async def handle_peer_request(
 ) -> ForwardedResponse:
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
-        if request.header[KIND] == CHECK:
+        if request.header[KIND] == CHECK_SEAL_REQUEST:
             reason = await _find_seal_problem(request, key_store, staged)
         else:
             await catch_up()

@@ -1,7 +1,7 @@
 """The seal that a configuration reload has read, and that this node does not use yet.
 
-A node adopts its staged seal as soon as the stored keys are wrapped by that seal's current key: after a seal change,
-or at once if only the credentials or the address of the KMS changed. Adopting never writes to the store.
+A node adopts (switches to) its staged seal as soon as the stored keys are wrapped by that seal's current key: after a
+seal change, or at once if only the credentials or the address of the KMS changed. Adopting never writes to the store.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Unsealing with key shares, including on an uninitialized node that has been invited to a cluster."""
+"""Unsealing with key shares, including on an uninitialized node that is joining a cluster.
+
+Such a node is *invited* once a member has responded to its join attempt with the seal type and the wrapped join key.
+"""
 
 from typing import Any, Protocol
 
@@ -76,7 +79,7 @@ class ShareUnsealer:
             raise BadRequest("no recovery key found")
         with translate_errors("invalid key: "):
             check_share_length(share, threshold)
-        shares = self._progress.offer(share, threshold, random_uuid())
+        shares = self._progress.submit_share(share, threshold, random_uuid())
         if shares is None:
             return None
         try:

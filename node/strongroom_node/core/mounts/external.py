@@ -88,7 +88,7 @@ def _decode_registration(value: bytes) -> Registration:
     return msgspec.msgpack.decode(value, type=Registration)
 
 
-def _build_missing_error(name: str, version: str) -> BadRequest:
+def _build_not_found_error(name: str, version: str) -> BadRequest:
     return BadRequest(f"plugin not found in the catalog: {name[:100]}" + (f", version={version}" if version else ""))
 
 
@@ -130,7 +130,7 @@ class ExternalCatalog:
         if requested_version:
             version = normalize_version(requested_version)
             if version not in registration.versions:
-                raise _build_missing_error(name, version)
+                raise _build_not_found_error(name, version)
             return version
         if "" in registration.versions:
             return ""
@@ -143,7 +143,7 @@ class ExternalCatalog:
         registration = self.get(kind, name) or Registration()
         version = registration.pinned_version or version
         if version not in registration.versions:
-            raise _build_missing_error(name, version)
+            raise _build_not_found_error(name, version)
         return registration.versions[version].to_binary(kind, name, version)
 
     async def inspect(self, binary: PluginBinary) -> str:

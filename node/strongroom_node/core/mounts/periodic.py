@@ -61,7 +61,7 @@ class PeriodicRunner:
                 return math.inf
             hook = route.type.periodic_on_hold if self._is_on_hold() else route.type.periodic
             if hook is None:
-                return 0.0  # the first round after the activation runs it
+                return 0.0  # on hold; the hook runs in the first round after the cluster is activated
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):
                 return await hook(route.engine) or 0.0
         except TimeoutError:

@@ -134,14 +134,14 @@ class Router:
     def find_built_in(self, path: str, operation: Operation) -> Path | None:
         """Return the declaration of a path below `sys/` or `auth/token/`, or None.
 
-        Only their declarations are consulted before a request reaches a pipeline. Every namespace has both mounts.
+        Only these two mounts are consulted before a request reaches a pipeline. Every namespace has both.
         """
         route = self.find(path) if path.startswith(("sys/", "auth/token/")) else None
         matched = None if route is None else route.match(path[len(route.mount.path) :], operation)
         return None if matched is None else matched[0]
 
     def list_caller_paths(self) -> frozenset[str]:
-        """Return the paths below `sys/` that describe only their caller; see `Path.describes_caller`."""
+        """Return the `sys/` paths that return data only about the caller; see `Path.describes_caller`."""
         route = self.find("sys/")
         paths = () if route is None else route.table.paths
         return frozenset(f"sys/{path.pattern}" for path in paths if path.describes_caller)

@@ -108,7 +108,7 @@ class MountSystemView:
         return self._services.acl_resolver.find_identity_store(entity_id).get_entity_info(entity_id)
 
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
-        """Fill in the identity templates of a string."""
+        """Render the identity templates of a string. `refused` lists the characters that values must not contain."""
         identity = self._services.acl_resolver.find_identity_store(entity_id) if entity_id else None
         return render_template(text, None if identity is None else identity.get_template_context(entity_id), refused)
 
@@ -132,7 +132,7 @@ class MountSystemView:
         second_revocation_seconds: float = 0.0,
         due_seconds: float = DUE_SECONDS,
     ) -> Intent:
-        """Prepare the lease of a secret that is about to be created."""
+        """Prepare an intent: the write-ahead record of a leased secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
         require_live = partial(mounts.require_live, mount, request.path)
         pending_creation = PendingCreation(wait_seconds, second_revocation_seconds)

@@ -142,13 +142,13 @@ class MountTable:
 
     def put_in_transaction(self, tx: Transaction, mount: Mount) -> None:
         """Write an entry in the caller's transaction. Raises BadRequest if a mount or a namespace has its path."""
-        self.require_free_in_transaction(tx, mount.path, mount.uuid)
+        self.require_path_available_in_transaction(tx, mount.path, mount.uuid)
         name = mount.path.partition("/")[0]
         if self._child_names is not None and name.isascii() and tx.at(self._child_names).get(name) is not None:
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(name))
         tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
-    def require_free_in_transaction(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
+    def require_path_available_in_transaction(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
         """Raise BadRequest if an applied or in-flight mount other than `own_uuid` is at, above or below `path`."""
         tx = tx.at(self._view)
         mounts_by_uuid: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
@@ -174,12 +174,12 @@ class MountTable:
     async def restore(self, entry: TrashedMount, mount: Mount) -> None:
         """Restore an entry of the trash as `mount`. Raises BadRequest if its path is in use or the entry is gone."""
         with self._view.transaction() as tx:
-            self.trash.take(tx, entry)
+            self.trash.delete_if_unchanged(tx, entry)
             self.put_in_transaction(tx, mount)
         await tx.commit()
 
-    def check_free(self, path: str) -> None:
-        """Raise BadRequest if a mount exists at, above or below `path`, or if it leads into a namespace."""
+    def check_path_available(self, path: str) -> None:
+        """Raise BadRequest if a mount exists at, above or below `path`, or if `path` is in a child namespace."""
         _require_free_path(path, self.all())
         if self.is_in_child_namespace(path):
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(path.partition("/")[0]))

@@ -46,10 +46,10 @@ class MountTrash:
         return self._view.index_of(accessor) > 0
 
     def put(self, tx: Transaction, entry: TrashedMount) -> None:
-        """Write an entry in the caller's transaction, whatever its view."""
+        """Write an entry in the caller's transaction, which may belong to any storage view."""
         tx.at(self._view).put(entry.mount.accessor, msgspec.msgpack.encode(entry))
 
-    def take(self, tx: Transaction, entry: TrashedMount) -> None:
+    def delete_if_unchanged(self, tx: Transaction, entry: TrashedMount) -> None:
         """Delete an entry in the caller's transaction. Raises BadRequest if it has changed since it was read."""
         trash_tx = tx.at(self._view)
         if trash_tx.get_checked(entry.mount.accessor, _decode_entry) != entry:
@@ -59,7 +59,7 @@ class MountTrash:
     async def erase(self, entry: TrashedMount) -> None:
         """Erase an entry and its data. The entry is expired first, so that a half-erased mount is never restored."""
         with self._view.transaction() as tx:
-            self.take(tx, entry)
+            self.delete_if_unchanged(tx, entry)
             self.put(tx, msgspec.structs.replace(entry, expires_at=0.0))
         await tx.commit()
         await erase_mount_data(self._open_view(entry.mount.storage_prefix))

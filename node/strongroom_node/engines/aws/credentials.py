@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.aws.engine import ROLES, AWSSecretsEngine
-from strongroom_node.engines.aws.roles import IAM_USER, SESSION_TOKEN, find_missing_setting
+from strongroom_node.engines.aws.roles import IAM_USER, SESSION_TOKEN, describe_missing_setting
 from strongroom_node.engines.aws.sessions import create_session
 from strongroom_node.engines.aws.users import create_user
 from strongroom_node.sdk.errors import BadRequest
@@ -18,8 +18,8 @@ async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Resp
     role, name = ROLES.find(engine, request), request.get("name")
     if role is None:
         raise BadRequest(f'Role "{name[:64]}" not found')
-    if missing := find_missing_setting(role):
-        raise BadRequest(missing)
+    if error_message := describe_missing_setting(role):
+        raise BadRequest(error_message)
     engine.system.connection().require()
     create_credentials = create_user if role.credential_type == IAM_USER else create_session
     response = await create_credentials(engine, request, name, role)

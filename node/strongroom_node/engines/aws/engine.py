@@ -134,8 +134,8 @@ class AWSSecretsEngine(RootKeyEngine):
         """Call AWS, with retries and fallback endpoints. `operation` is the label for the call's metrics.
 
         Raises AWSErrorResponse for errors that the caller can fix, SystemRejected for those that the operator must fix,
-        and SystemUnreachable if AWS is unreachable. With keys other than those of `config/root`, which are being
-        tested, every rejection is an AWSErrorResponse.
+        and SystemUnreachable if AWS is unreachable. When the caller tests keys other than those of `config/root`,
+        every rejection is an AWSErrorResponse.
         """
         endpoints = _list_endpoints(root, service)
         with self.system.connection().track_call(operation):

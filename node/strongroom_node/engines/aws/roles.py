@@ -99,7 +99,7 @@ def _describe_error_line(document: str) -> str:
     return ""
 
 
-def find_missing_setting(role: Role) -> str:
+def describe_missing_setting(role: Role) -> str:
     """Return an error message if a role lacks a setting that it needs to issue credentials, or an empty string."""
     if role.credential_type == ASSUMED_ROLE and not role.role_arns:
         return "role_arns is required for credential_type assumed_role"

@@ -28,7 +28,7 @@ PERIOD_SECONDS_MIN: Final = 60.0
 """Minimum `rotation_period`. A new key takes several seconds to propagate within AWS."""
 
 FIRST_KEY_DELAY_SECONDS: Final = 30.0
-"""Delay after which the task creates the first key if the request did not."""
+"""Delay after which the rotation task creates a new role's first key, if the write request failed to create it."""
 
 CLOCK_SKEW_SECONDS: Final = 30.0
 """Tolerated clock skew. A key whose `changed_at` is further in the future than this is rotated immediately."""
@@ -83,7 +83,7 @@ def build_role(before: StaticIAMRole | None, request: Request) -> StaticIAMRole:
     return role
 
 
-async def _write(engine: AWSSecretsEngine, request: Request) -> Response | None:
+async def _write_role(engine: AWSSecretsEngine, request: Request) -> Response | None:
     """Create a role and its first key, or update the role's rotation settings."""
     name = STATIC_ROLES.key(request)
     role = build_role(STATIC_ROLES.get(engine.view, name), request)
@@ -128,7 +128,7 @@ async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | Non
         due_at = role.changed_at + role.rotation_period
         now = engine.system.now()
         if role.access_key and role.changed_at - CLOCK_SKEW_SECONDS <= now < due_at:
-            return due_at  # a request and its task raced, and the other one already rotated
+            return due_at  # already rotated: the write request and the scheduled task can race
         await _replace_key(engine, name, role)
     return None
 
@@ -232,7 +232,7 @@ PATHS = (
             "assume_role_session_name": Unsupported(_CROSS_ACCOUNT_UNSUPPORTED, default=""),
             "external_id": Unsupported(_CROSS_ACCOUNT_UNSUPPORTED, default=""),
         },
-        write=_write,
+        write=_write_role,
         delete=_delete_role_and_keys,
         describe=_describe,
         help="Manage static roles, whose access keys are rotated.",

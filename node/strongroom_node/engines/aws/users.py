@@ -1,7 +1,7 @@
 """IAM users that exist for the duration of their lease.
 
-Creating a user takes several calls, and the node may fail after any of them. The intent is stored before the first
-call, and its revocation removes whatever exists by then: see `sdk/intents.py`.
+Creating a user takes several calls, and the node may fail after any of them. An intent (a write-ahead record) is
+stored before the first call, and its revocation removes whatever exists by then: see `sdk/intents.py`.
 """
 
 import asyncio

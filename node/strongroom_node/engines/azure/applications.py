@@ -102,7 +102,7 @@ async def _create_registration(
         created = await client.call_graph(
             "PATCH", _build_application_path(application), operation="create an application", **options
         )
-        if not created and not is_retry:  # a 204: this mount did not create it, so it must not be deleted
+        if not created and not is_retry:  # a 204: the application is not ours, so it must not be deleted
             raise BadRequest(f"the application {application.name} already exists in Azure")
         return created
 
@@ -156,7 +156,7 @@ async def add_grants(client: AzureClient, send: SendChange, application: Applica
 
 async def find_application(client: AzureClient, application: Application) -> Application | None:
     """Return the application with its IDs, or None if Azure does not find it."""
-    graph_object = await client.find_graph(_build_application_path(application), operation="read an application")
+    graph_object = await client.find_graph_object(_build_application_path(application), operation="read an application")
     if graph_object is None or application.object_id not in {"", graph_object.get("id")}:
         return None  # another ID is a different application, which took the name after this one was deleted
     application = replace(
@@ -164,7 +164,7 @@ async def find_application(client: AzureClient, application: Application) -> App
     )
     if application.principal_id:
         return application
-    principal = await client.find_graph(_build_principal_path(application), operation="read a service principal")
+    principal = await client.find_graph_object(_build_principal_path(application), operation="read a service principal")
     return application if principal is None else replace(application, principal_id=require_text(principal, "id"))
 
 
@@ -178,7 +178,7 @@ async def remove_grants(client: AzureClient, application: Application) -> bool:
         try:
             is_complete &= await remove()
         except CloudError as error:
-            # A malformed or forbidden scope fails its creation and its removal alike, and must not block the cleanup.
+            # A grant with a malformed or forbidden scope was never created, so its failed removal is tolerated.
             if error.status not in {400, 403} or grant_id in application.granted_ids:
                 raise
             is_complete = False
@@ -190,7 +190,7 @@ async def delete_application(client: AzureClient, application: Application) -> D
     try:
         is_complete = await remove_grants(client, application)
     except RequestError:
-        await _delete_objects(client, application)  # a locked scope must not keep the credentials valid
+        await _delete_objects(client, application)  # revoke the credentials even if a scope is locked
         raise
     deletion = await _delete_objects(client, application)
     return deletion._replace(is_complete=deletion.is_complete and is_complete)

@@ -19,7 +19,8 @@ _UNCONFIGURED_RESPONSE: Final[dict[str, Any]] = {
 
 async def _read_config(engine: AzureSecretsEngine, _request: Request) -> Response | None:
     config = CONFIG.get(engine.view)
-    if config is None or config == Config(root_password_ttl=0):  # the second is `_UNCONFIGURED_RESPONSE` written back
+    # A client that writes `_UNCONFIGURED_RESPONSE` back stores `Config(root_password_ttl=0)`.
+    if config is None or config == Config(root_password_ttl=0):
         return Response(data=dict(_UNCONFIGURED_RESPONSE))
     return Response(data=with_whole_seconds({"subscription_id": config.subscription_id, **config.describe()}))
 
@@ -29,7 +30,7 @@ async def _write_config(engine: AzureSecretsEngine, request: Request) -> Respons
     config = await engine.write_config(request, Config())
     warnings = [
         f"{name} has no effect, because {variable} is set in the server's environment"
-        for name, variable in engine.variables.items()
+        for name, variable in engine.environment_variables.items()
         if getattr(config, name) not in {"", engine.get_setting(config, name)}
     ]
     return Response(warnings=warnings) if warnings else None

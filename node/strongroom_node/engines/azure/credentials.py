@@ -21,13 +21,13 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
 INTENT_DUE_SECONDS: Final = 200.0
-"""Time after which an intent that was not settled is revoked.
+"""Time after which an intent (a write-ahead record) is revoked, unless a lease has replaced it.
 
 A creation may wait 80 s for the application to replicate, and again for the service principal.
 """
 IN_FLIGHT_SECONDS_MAX: Final = 15.0
 """How long revocation waits for a call that may be in flight. A call times out after 10 seconds."""
-REPLICATION_SECONDS: Final = 120.0
+REPLICATION_DELAY_SECONDS_MAX: Final = 120.0
 """For this long after the creation, a revocation that finds nothing fails, because the credentials may still work."""
 EXPIRY_MARGIN_SECONDS: Final = 60.0
 """A password outlasts its lease's maximum TTL by this much, to allow for clock skew."""
@@ -106,7 +106,7 @@ async def _create_objects(
             if application is not None:
                 is_pending = applications.is_ownership_replicating
             try:
-                password = await azure_passwords.retry_addition(client, add_password, is_pending=is_pending)
+                password = await azure_passwords.retry_add_password(client, add_password, is_pending=is_pending)
             except CloudError as error:
                 if "size of the object has exceeded" not in error.reason:
                     raise
@@ -146,7 +146,7 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
                     await azure_passwords.remove_duplicates(client, lease.object_id, lease.password_name, lease.key_id)
         if not did_exist:
             cleanup.require_same_tenant(engine, lease.tenant_id)
-    if not did_exist and engine.system.now() < lease.created_at + REPLICATION_SECONDS:
+    if not did_exist and engine.system.now() < lease.created_at + REPLICATION_DELAY_SECONDS_MAX:
         raise Unavailable("the new credentials have not replicated in Azure yet; retry their revocation in a minute")
     return None
 

@@ -6,7 +6,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from strongroom_node.sdk.cloud.azure.mount import VARIABLES, AzureConfig, AzureEngine
+from strongroom_node.sdk.cloud.azure.mount import ENVIRONMENT_VARIABLES, AzureConfig, AzureEngine
 from strongroom_node.sdk.cloud.azure.rotation import AzureRootRotation
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.records import ROLES_MAX, Records
@@ -67,7 +67,7 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """Those of `assignment_ids` and `group_ids` that Azure is known to have granted."""
     permanently_delete: bool = False
     role: str = ""
-    """The role with `persist_app` that it was created for; empty if it belongs to a lease."""
+    """The `persist_app` role that owns the application; empty if a lease owns the application."""
     object_id: str = ""
     client_id: str = ""
     principal_id: str = ""
@@ -85,8 +85,8 @@ class AzureSecretsEngine(AzureEngine[Config]):
     """A mount of the Azure engine. As in Vault, the environment takes precedence over its configuration."""
 
     config_records = CONFIG
-    variables: ClassVar = {**VARIABLES, "subscription_id": "AZURE_SUBSCRIPTION_ID"}
-    prefers_variables = True
+    environment_variables: ClassVar = {**ENVIRONMENT_VARIABLES, "subscription_id": "AZURE_SUBSCRIPTION_ID"}
+    prefers_environment_variables = True
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)

@@ -27,7 +27,7 @@ SIGN_IN_AUDIENCES: Final = (
 
 
 class _JSONList(Text):
-    """A JSON list in a string, as Vault takes it. A list is accepted too, so that a read can be written back."""
+    """A JSON-encoded list, as in Vault. A plain list is accepted too, so that a read response can be written back."""
 
     __slots__ = ()
 

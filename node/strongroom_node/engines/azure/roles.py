@@ -88,7 +88,7 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
             if role is not None:
                 ROLES.put(tx, name, role, None)
             if role is not None and application is not None:
-                # Use the role's `permanently_delete`: the application's record may have that of a failed write.
+                # Use the role's `permanently_delete`: the application's record may have a value from a failed write.
                 application = replace(
                     application, changed_at=engine.system.now(), permanently_delete=role.permanently_delete
                 )

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.consul.engine import (
     ACCESS,
-    TLS_INVALID,
+    INVALID_TLS_MESSAGE,
     UNIX_PREFIX,
     Config,
     ConsulEngine,
@@ -46,8 +46,8 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
     """Return a configuration's warnings. Raises BadRequest if invalid certificates would replace valid ones."""
     if config.has_certificates and not _is_tls_valid(config):
         if before is not None and before.has_certificates and _is_tls_valid(before):
-            raise BadRequest(f"{TLS_INVALID}; the stored certificates are valid, and were not replaced")
-        return [f"{TLS_INVALID}; connections with https will fail"]
+            raise BadRequest(f"{INVALID_TLS_MESSAGE}; the stored certificates are valid, and were not replaced")
+        return [f"{INVALID_TLS_MESSAGE}; connections with https will fail"]
     if config.ca_cert and not config.base_url.startswith("https:"):
         return ["ca_cert has no effect without scheme=https, and the connection is not encrypted"]
     return []

@@ -1,4 +1,7 @@
-"""Dynamic Consul tokens. The engine chooses a token's accessor, so its intent can name the token before it exists."""
+"""Dynamic Consul tokens.
+
+The engine chooses a token's accessor, so the intent (a write-ahead record) can identify the token before it exists.
+"""
 
 import re
 from collections.abc import Mapping
@@ -79,8 +82,8 @@ async def _create_token(
             raise build_rejection(response, config)
     if response.status != 200:
         is_definite_rejection = response.status == 400 or b"No such ACL" in response.body
-        error = TokenRejected if is_definite_rejection else BadRequest
-        raise error(f"Consul did not create the token: {describe_failure(response, config)}")
+        error_type = TokenRejected if is_definite_rejection else BadRequest
+        raise error_type(f"Consul did not create the token: {describe_failure(response, config)}")
     token = _decode_object(response)
     if token.get("AccessorID") != body["AccessorID"] or "SecretID" not in token:
         raise BadRequest("unexpected response to the token request; Consul 1.5 or newer is required")

@@ -27,7 +27,7 @@ from strongroom_node.sdk.api import (
 from strongroom_node.sdk.crypto.certificates import load_certificate
 
 REASON_CHARACTERS_MAX: Final = 256
-TLS_INVALID: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
+INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
 UNIX_PREFIX: Final = "unix://"
 
 _OUTAGE: Final = re.compile(
@@ -119,7 +119,7 @@ class ConsulEngine(Engine):
             try:
                 self._tls = config, await self.system.run_blocking(config.create_tls_context)
             except ValueError:  # like an outage, so that revocations wait for a valid configuration
-                raise SystemUnreachable(f"{TLS_INVALID}; correct config/access") from None
+                raise SystemUnreachable(f"{INVALID_TLS_MESSAGE}; correct config/access") from None
         return self._tls[1]
 
     async def close(self) -> None:

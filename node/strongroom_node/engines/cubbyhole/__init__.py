@@ -63,7 +63,7 @@ async def list_names(engine: CubbyholeEngine, request: Request) -> Response | No
 
 
 def secret_exists(engine: CubbyholeEngine, request: Request) -> bool:
-    """Distinguish a create from an update. The object's owner is known only after the request is authenticated."""
+    """Return whether the caller's object exists, or True unless the request has a path and a service token."""
     path, token_entry = _get_path(request), request.auth
     if not path or token_entry is None or token_entry.type != "service":
         return True

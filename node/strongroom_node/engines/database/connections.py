@@ -14,17 +14,17 @@ from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, Da
 from strongroom_node.engines.database.events import emit_events, send_events
 from strongroom_node.engines.database.external.details import describe_details
 from strongroom_node.engines.database.external_connections import (
+    extract_engine_settings,
     initialize_connection,
-    keep_engine_settings,
     select_external_version,
     update_external_connection,
 )
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.plugins.connection_url import PASSWORD
 from strongroom_node.engines.database.plugins.port import USERNAME, ConnectionURL, PasswordRejected
-from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, USERS, Config
+from strongroom_node.engines.database.records import CONFIGS, DELETED_CONFIGS, USERS_PREFIX, Config
 from strongroom_node.engines.database.role_warnings import REASSIGN_WARNING, list_statement_warnings
-from strongroom_node.engines.database.root import ROTATE, ROTATE_AFTER_READ_SECONDS
+from strongroom_node.engines.database.root import ROTATE_AFTER_READ_SECONDS, ROTATION_TASK
 from strongroom_node.engines.database.statements import Dialect, StatementsField, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.crypto.certificates import encode_pem, parse_pem_blocks
@@ -35,7 +35,7 @@ from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_storage.transaction import Transaction
@@ -102,7 +102,7 @@ FIELDS: Final[Mapping[str, Field]] = {
 }
 
 MONGODB_FORMAT: Final = 4
-"""The format that a MongoDB connection requires. An older node lacks the plugin, and could not revoke its users."""
+"""The storage format that a MongoDB connection requires. Older nodes lack the plugin, and could not revoke users."""
 
 PASSWORD_REPLACED_HINT: Final = "rotate-root has replaced the last provided password; provide a different one"
 
@@ -140,9 +140,9 @@ def describe_connection(config: Config) -> dict[str, Any]:
     }
 
 
-def update_connection(before: Config | None, request: Request, *, may_decode: bool = True) -> Config:
-    """Apply a request to a connection. Only with `may_decode` is the password percent-decoded. Raises BadRequest."""
-    stored = keep_engine_settings(before) if before is not None and before.is_external else before or Config()
+def update_connection(before: Config | None, request: Request, *, may_percent_decode: bool = True) -> Config:
+    """Apply a request to a connection. `may_percent_decode` allows decoding the password. Raises BadRequest."""
+    stored = extract_engine_settings(before) if before is not None and before.is_external else before or Config()
     config = select_period_or_schedule(
         apply_request_fields(stored, request, **_split_certificate_and_key(request)), request
     )
@@ -153,7 +153,7 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
     current_account = config.root.given
-    username, password = _choose_credentials(url, request, config, may_decode=may_decode)
+    username, password = _choose_credentials(url, request, config, may_percent_decode=may_percent_decode)
     if username != current_account.username or not (password is None or config.was_replaced(password)):
         account = Account(username=username, password=current_account.password if password is None else password)
         config = replace(
@@ -163,7 +163,7 @@ def update_connection(before: Config | None, request: Request, *, may_decode: bo
         )
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
-    # After a failed login, the next password of a pending rotation is sent too.
+    # A pending rotation's new password needs protection too: it is sent to the server after a failed login.
     if before is not None and not before.is_external and (password != config.root.given.password or config.root.next):
         _require_same_server(before, config)
     if config.host and not config.username:
@@ -191,15 +191,15 @@ def _require_same_server(before: Config, after: Config) -> None:
 
 
 def _choose_credentials(
-    url: ConnectionURL, request: Request, config: Config, *, may_decode: bool
+    url: ConnectionURL, request: Request, config: Config, *, may_percent_decode: bool
 ) -> tuple[str, str | None]:
     """Return the username, and the password if provided. Values in the URL override the fields, as in Vault."""
     username, password = request.get("username", config.root.given.username), request.get("password")
-    is_unescaped = url.is_never_escaped or (url.is_percent_encoded and config.disable_escaping)
-    is_encoded = may_decode and url.password == PASSWORD and is_unescaped
+    vault_skips_escaping = url.is_never_escaped or (url.is_percent_encoded and config.disable_escaping)
+    is_encoded = may_percent_decode and url.password == PASSWORD and vault_skips_escaping
     # Earlier releases stored the password undecoded. Decoding it now would overwrite the working or rotated one.
     if password and is_encoded and password != config.root.given.password and not config.was_replaced(password):
-        password = unquote(password)  # Vault puts it into the URL as it is, and its driver decodes it
+        password = unquote(password)  # Vault inserts the password unescaped, so its driver percent-decodes it
     return (
         username if url.username in {"", USERNAME} else url.username,
         password if url.password in {"", PASSWORD} else url.password,
@@ -229,11 +229,11 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if plugin_name == registry.MONGODB and not engine.view.is_format_readable(MONGODB_FORMAT):
         raise BadRequest(f"{plugin_name} requires storage format {MONGODB_FORMAT}: upgrade all nodes first")
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
-    config, may_decode = update_connection(before, request), True
+    config, may_percent_decode = update_connection(before, request), True
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())
     database = engine.create_database_client(name, config)
     if config.verify_connection:
-        undecoded_config = update_connection(before, request, may_decode=False)
+        undecoded_config = update_connection(before, request, may_percent_decode=False)
         try:
             await _verify_connection(database)
         except BadRequest:
@@ -241,13 +241,13 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
                 raise
             # Earlier releases ignored disable_escaping.
             await _verify_connection(engine.create_database_client(name, undecoded_config))
-            may_decode = False
+            may_percent_decode = False
     with engine.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
-        config = update_connection(before, request, may_decode=may_decode)
+        config = update_connection(before, request, may_percent_decode=may_percent_decode)
         warnings = (
             [_build_server_change_warning(before or DELETED_CONFIGS.get(tx, name), config)]
-            if tx.list_page(USERS + name, limit=1)
+            if tx.list_page(USERS_PREFIX + name, limit=1)
             else []
         )
         _put_connection(engine, tx, name, before, config)
@@ -258,7 +258,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if request.get("plugin_version"):
         return Response(warnings=[*filter(None, warnings), "plugin_version has no effect: the plugin is built in"])
     text = "; ".join(filter(None, warnings))
-    return build_empty_response(text) if text else None
+    return build_warning_response(text) if text else None
 
 
 async def _write_external(
@@ -278,7 +278,7 @@ async def _write_external(
     await engine.system.retry_removals(name)
     request.uses_all_data = True
     warning = check_password_policy(engine.system, config.password_policy)
-    return build_empty_response(warning) if warning else None
+    return build_warning_response(warning) if warning else None
 
 
 def _put_connection(engine: DatabaseEngine, tx: Transaction, name: str, before: Config | None, config: Config) -> None:
@@ -287,11 +287,11 @@ def _put_connection(engine: DatabaseEngine, tx: Transaction, name: str, before: 
     emit_events(engine, tx, name, "config-write")
     if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
         now = engine.system.now()
-        next_rotation = config.rotation_times.compute_after_step(config.root, now)
-        task = engine.system.task(ROTATE.name, name)
+        next_rotation = config.rotation_times.compute_due_time_after_step(config.root, now)
+        task = engine.system.task(ROTATION_TASK.name, name)
         if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
             next_rotation = min(next_rotation or task.at, task.at)  # `root-creds` may have disclosed the password
-        engine.system.schedule(tx, ROTATE.name, name, next_rotation, name)
+        engine.system.schedule(tx, ROTATION_TASK.name, name, next_rotation, name)
 
 
 def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -> list[str]:
@@ -363,7 +363,7 @@ async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
         before = CONFIGS.get(tx, name)
         if before is not None:
             CONFIGS.put(tx, name, before, None)
-            engine.system.schedule(tx, ROTATE.name, name, 0)
+            engine.system.schedule(tx, ROTATION_TASK.name, name, 0)
             emit_events(engine, tx, name, "config-delete")
     await tx.commit()
     if before is not None and before.is_external:

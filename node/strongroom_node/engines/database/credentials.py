@@ -35,7 +35,7 @@ EXPIRY_GRACE_SECONDS: Final = 5.0
 """Grace period between a lease's expiry and the user's expiry in the database, in case the database clock is ahead."""
 
 EXTRA_STATEMENT_TIMEOUTS: Final = 2
-"""Extra statement timeouts that revocation waits for: the idle time before the creation statements, and the commit."""
+"""Revocation waits one statement timeout per creation statement, plus this many: for initial idle time and COMMIT."""
 
 AWAITED_STATEMENTS_MAX: Final = 16
 """Maximum number of creation statements that an intent's revocation waits for. With more, revocation runs twice."""
@@ -77,7 +77,9 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
 
     display_name = request.auth.display_name if request.auth else ""
     template = database.config.username_template
-    username, is_random = generate_username(template, database.plugin, display_name, role_name, engine.system.now())
+    username, is_username_random = generate_username(
+        template, database.plugin, display_name, role_name, engine.system.now()
+    )
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
     internal = {**_build_revocation_data(role_name, role, username), **_build_location_data(role, database)}
     secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
@@ -93,7 +95,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
         else 0.0,
     )
     mark = engine.mark_prefix + intent.lease_id
-    if not is_random:
+    if not is_username_random:
         secret.internal["mark"] = mark  # ownership mark: another user may have the same name
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
@@ -105,7 +107,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
             raise BadRequest(format_multierror(f'user "{username}" already exists'))
 
     def reserve_name(tx: Transaction) -> None:
-        if CONFIGS.get(tx, role.db_name) is None:  # deleted meanwhile, and not retained to revoke this user
+        if CONFIGS.get(tx, role.db_name) is None:  # deleted concurrently, so the user could never be revoked
             raise BadRequest(f'the connection "{role.db_name}" was deleted')
         require_unused_name(tx)
         tx.put(key, intent.lease_id.encode())
@@ -117,7 +119,9 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
         on_begin=reserve_name,
         on_drop=lambda tx: delete_user_entries(tx, role.db_name, [username]),
     )
-    await _create_user(database, creation, partial(_build_creation, engine, database, role, values, verifier), mark)
+    await _create_user(
+        database, creation, partial(_build_creation_change, engine, database, role, values, verifier), mark
+    )
     secret.internal.pop("mark", None)
     response = await intent.settle(
         {"password": password, "username": username}, lambda tx: emit_events(engine, tx, role_name, "creds-create")
@@ -127,7 +131,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     return response
 
 
-async def _build_creation(
+async def _build_creation_change(
     engine: DatabaseEngine, database: Database, role: Role, values: dict[str, str], verifier: str
 ) -> UserChange:
     """Build the creation statements, and the rollback statements for a partial failure."""
@@ -232,7 +236,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for connection, users in by_connection.items():
         if engine.get_config(connection, include_deleted=True).is_external:
             for user in users:
-                if not user.get("mark"):  # an external plugin cannot check the mark of a partially created user
+                if not user.get("mark"):  # an external plugin cannot check a partial user's ownership mark
                     statements = _get_revocation_statements(engine, user)
                     await external_users.revoke_user(engine, connection, user["username"], statements)
             continue

@@ -40,17 +40,18 @@ class OperationRunner(Protocol):
 class Database:
     """Applies changes to a database serially, through one session.
 
+    A change is the statements of one operation, such as a user's creation; a transaction, where supported.
     Concurrent changes would conflict: in PostgreSQL, two simultaneous `GRANT`s on one table fail.
     """
 
     def __init__(
-        self, config: Config, plugin: DatabasePlugin, address: DatabaseAddress, connection: Callable[[], Connection]
+        self, config: Config, plugin: DatabasePlugin, address: DatabaseAddress, get_health: Callable[[], Connection]
     ) -> None:
-        """Initialize without connecting. `connection` returns the node's health record for the database."""
+        """Initialize without connecting. `get_health` returns the node's health record for the database."""
         self.config = config
         self.plugin = plugin
         self._address = address
-        self._connection = connection
+        self._get_health = get_health
         self._session_lock = asyncio.Lock()
         self._test_login_lock = asyncio.Lock()  # serializes test logins, so at most two sessions are open
         self._server: ServerInfo | None = None
@@ -94,7 +95,7 @@ class Database:
     async def _lock_session(self, timeout_seconds: float) -> AsyncIterator[float]:
         """Hold the session lock, and yield the deadline for the entire operation in event loop time."""
         deadline = asyncio.get_running_loop().time() + timeout_seconds
-        with self._connection().track_waiting():
+        with self._get_health().track_waiting():
             try:
                 async with asyncio.timeout_at(deadline):
                     await self._session_lock.acquire()
@@ -116,7 +117,7 @@ class Database:
             self._session_lock.release()
 
     async def _run_operation(self, operation: str, deadline: float, work: Awaitable[T]) -> T:
-        with self._connection().track_call(operation):
+        with self._get_health().track_call(operation):
             async with asyncio.timeout_at(deadline):
                 return await work
 
@@ -159,7 +160,7 @@ class Database:
         async with asyncio.timeout(LOGIN_TIMEOUT_SECONDS):
             return await self.plugin.connect(self._address, account.username, account.password, self.config.tls_files)
 
-    async def try_login(self, account: Account) -> str:
+    async def find_login_error(self, account: Account) -> str:
         """Return why an account cannot log in, or "" if its password is accepted.
 
         A failure does not count against the connection's health record, on which other roles depend.

@@ -41,8 +41,8 @@ class DatabaseEngine(Engine):
         """Initialize the mount. Connections are opened on first use."""
         super().__init__(context)
         self._databases: dict[str, tuple[Config, Database]] = {}
-        self._external: dict[str, ExternalDatabase] = {}
-        self._uninterruptible: set[asyncio.Task[Any]] = set()
+        self._external_databases: dict[str, ExternalDatabase] = {}
+        self._shielded_tasks: set[asyncio.Task[Any]] = set()
         self._background_tasks = BackgroundTasks()
         self._next_password: tuple[str, str] | None = None
         """A pregenerated password under the default policy, with its SCRAM verifier."""
@@ -75,7 +75,7 @@ class DatabaseEngine(Engine):
             self._databases[name] = cached
         cached[1].config = config
         if self._is_closed:
-            self.evict_connection(name)  # it serves this request and then closes
+            self.evict_connection(name)  # the client serves this request and then closes
         return cached[1]
 
     def create_database_client(self, name: str, config: Config) -> Database:
@@ -95,12 +95,12 @@ class DatabaseEngine(Engine):
         config = self.get_config(name, include_deleted=include_deleted)
         if not config.is_external:
             raise BadRequest(f'the connection "{name}" was modified concurrently; retry the request')
-        database = self._external.get(name)
+        database = self._external_databases.get(name)
         if database is None or database.config != config:
             self.evict_connection(name)
-            database = self._external[name] = self.create_external_client(name, config)
+            database = self._external_databases[name] = self.create_external_client(name, config)
         if self._is_closed:
-            self.evict_connection(name)  # it serves this request and then closes
+            self.evict_connection(name)  # the client serves this request and then closes
         return database
 
     def create_external_client(self, name: str, config: Config) -> ExternalDatabase:
@@ -119,8 +119,8 @@ class DatabaseEngine(Engine):
     async def run_to_completion(self, work: Coroutine[Any, Any, T]) -> T:
         """Await `work`, shielded from the request's cancellation, because `work` stores its result only at the end."""
         task = asyncio.ensure_future(work)
-        self._uninterruptible.add(task)
-        task.add_done_callback(self._uninterruptible.discard)
+        self._shielded_tasks.add(task)
+        task.add_done_callback(self._shielded_tasks.discard)
         return await asyncio.shield(task)
 
     async def preload_statements(self, plugin_name: str, texts: Sequence[str]) -> None:
@@ -186,15 +186,15 @@ class DatabaseEngine(Engine):
         cached = self._databases.pop(name, None)
         if cached is not None:
             cached[1].close()
-        if (external := self._external.pop(name, None)) is not None:
+        if (external := self._external_databases.pop(name, None)) is not None:
             self._background_tasks.spawn("closing", external.close())
 
     async def close(self) -> None:
         """Close all sessions."""
         self._is_closed = True
-        for name in [*self._databases, *self._external]:
+        for name in [*self._databases, *self._external_databases]:
             self.evict_connection(name)
-        await asyncio.gather(*map(asyncio.shield, self._uninterruptible), return_exceptions=True)
+        await asyncio.gather(*map(asyncio.shield, self._shielded_tasks), return_exceptions=True)
         if "closing" in self._background_tasks:
             await self._background_tasks.join()
 

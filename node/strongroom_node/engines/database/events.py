@@ -38,7 +38,7 @@ def emit_events(engine: Engine, tx: Transaction, name: str, *operations: str) ->
 
 
 async def send_events(engine: Engine, name: str, *operations: str) -> None:
-    """Send events that belong to no write. A failure is ignored, because the operation's own result matters more."""
+    """Send events outside a transaction. A failure is ignored, because the operation's own result matters more."""
     with suppress(StorageError):
         for operation in operations:
             await engine.system.events.send(

@@ -26,7 +26,7 @@ _NON_PLUGIN_FIELDS: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version
 def select_external_version(engine: DatabaseEngine, before: Config | None, request: Request) -> str | None:
     """Return the version of the external plugin that a written connection uses, or None for a built-in plugin.
 
-    A connection keeps its plugin until a request names another plugin or version, whatever is registered later.
+    A connection keeps its plugin until a request names another plugin or version; catalog changes have no effect.
     """
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     requested = request.get("plugin_version", "")
@@ -36,7 +36,7 @@ def select_external_version(engine: DatabaseEngine, before: Config | None, reque
     return engine.system.external_plugins.select_version("database", plugin_name, requested, has_builtin=has_builtin)
 
 
-def keep_engine_settings(config: Config) -> Config:
+def extract_engine_settings(config: Config) -> Config:
     """Return only a connection's `ENGINE_SETTINGS`, so that another plugin never receives its password."""
     return Config(**{name: getattr(config, name) for name in ENGINE_SETTINGS})
 
@@ -45,7 +45,7 @@ def update_external_connection(before: Config | None, request: Request, version:
     """Apply a request to a connection. Raises BadRequest."""
     config = before or Config()
     if not config.is_external or request.get("plugin_name", config.plugin_name) != config.plugin_name:
-        config = keep_engine_settings(config)
+        config = extract_engine_settings(config)
     changes: dict[str, Any] = {
         name: tuple(value) if isinstance(value, list) else value
         for name, value in request.fields.items()
@@ -72,11 +72,11 @@ async def initialize_connection(engine: DatabaseEngine, name: str, config: Confi
     database = engine.create_external_client(name, config)
     try:
         try:
-            details = await database.initialize_once(verify=config.verify_connection)
+            details = await database.initialize_temporary_instance(verify=config.verify_connection)
         except PluginRejected:
             if not config.root.next:
                 raise
-            details = await database.initialize_once(verify=True, password=config.root.next)
+            details = await database.initialize_temporary_instance(verify=True, password=config.root.next)
     except (BadRequest, Internal, SystemUnreachable) as error:
         raise BadRequest(f"error creating database object: {'; '.join(error.messages)}") from None
     return apply_details(config, details | {"password": config.root.given.password})

@@ -16,8 +16,9 @@ from strongroom_node.sdk.rotation.passwords import PasswordRejected, Passwords, 
 class _PluginRotation:
     """Implements `RotationTarget` for the user of a static role.
 
-    The protocol cannot log in as that user, so a resumed rotation sets the pending credential again. A credential that
-    the plugin rejects is discarded even if the database may have it, because the retry overwrites it as the root user.
+    The plugin protocol has no call to test that user's login, so a resumed rotation sets the pending credential again.
+    A credential that the plugin rejects is discarded even if the database may have it, because the retry overwrites it
+    as the root user.
     """
 
     def __init__(
@@ -103,7 +104,9 @@ class _RootRotation(_PluginRotation):
 
     async def _can_log_in(self, password: str | None) -> bool:
         try:
-            await self._engine.get_external_database(self._connection).initialize_once(verify=True, password=password)
+            await self._engine.get_external_database(self._connection).initialize_temporary_instance(
+                verify=True, password=password
+            )
         except PluginRejected:
             return False
         return True

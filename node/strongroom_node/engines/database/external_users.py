@@ -1,7 +1,7 @@
 """Dynamic credentials of connections that an external plugin serves.
 
-The plugin chooses the username, so no intent can be stored first. If the node stops during `NewUser`, the user may
-remain in the database without a lease.
+The plugin chooses the username, so no intent (write-ahead record) can be stored first. If the node stops during
+`NewUser`, the user may remain in the database without a lease.
 """
 
 from collections.abc import Sequence
@@ -97,7 +97,7 @@ async def _create_user(
     secret.internal["username"] = username
 
     def record_user(tx: Transaction) -> None:
-        if CONFIGS.get(tx, connection) is None:  # deleted concurrently, and not retained to revoke this user
+        if CONFIGS.get(tx, connection) is None:  # deleted concurrently, so the user could never be revoked
             raise BadRequest(f'the connection "{connection}" was deleted')
         tx.put(build_user_key(connection, username), intent.lease_id.encode())
         emit_events(engine, tx, secret.internal["role"], "creds-create")

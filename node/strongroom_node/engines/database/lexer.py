@@ -217,7 +217,7 @@ class _Scanner:
         return end + len(tag)
 
     def _is_code(self, body: str) -> bool:
-        """Return whether the server parses a dollar-quoted string again, so that quotes inside it count."""
+        """Return whether the server parses a dollar-quoted string as code, whose own quotes then need escaping."""
         if _PLACEHOLDER.fullmatch(body) or _BEFORE_LITERAL.search(self._tail):
             return False
         return bool(_BEFORE_CODE.search(self._tail) or _SQL_START.match(body))
@@ -225,7 +225,7 @@ class _Scanner:
     def _consume_unterminated(self, token: re.Match[str]) -> int:
         if not self._depth:
             raise StatementInvalid(f"unterminated quoted text starting with {token[0]}")
-        # The code may be in another language, in which this character opens nothing.
+        # The code may be in another language, in which this character is not a quote.
         self._add_content(self._text[token.start() :], token[0][-1], has_escapes=False)
         return len(self._text)
 

@@ -50,7 +50,7 @@ class PasswordRotation:
     async def run(self, passwords: Passwords) -> Passwords:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
         self._old_account = passwords.next_account
-        if passwords.next and passwords.refusals and self._old_account.password:  # the user is known not to have `next`
+        if passwords.next and passwords.refusals and self._old_account.password:  # the pending password was not set
             rejected_passwords, passwords = passwords, replace(passwords, next="", refusals=0)
             await self.store(rejected_passwords, passwords)
         self._is_resumed = bool(passwords.next)
@@ -79,7 +79,9 @@ class PasswordRotation:
             old_password_works = await self._can_log_in_with_old_password()
             if old_password_works and len(self._statements) == 1:
                 raise PasswordRejected from None
-            if old_password_works or await self._database.try_login(Account(username=username, password=password)):
+            if old_password_works or await self._database.find_login_error(
+                Account(username=username, password=password)
+            ):
                 raise build_unknown_outcome_error(self._rejection_reason) from None
             self.warning = f"the password was changed, but a rotation statement failed: {self._rejection_reason}"
         self._was_set = True
@@ -87,11 +89,11 @@ class PasswordRotation:
     async def log_in(self, username: str, password: str) -> None:
         """Verify the new password. For a static role, a failure is only a warning unless the old password works."""
         if not self._was_set:
-            raise PasswordRejected  # set it again: a login proves nothing if the server trusts this host
+            raise PasswordRejected  # set the password again: with trust authentication, a login proves nothing
         is_root = username == self._database.config.username
         if not (is_root or self._database.config.verify_connection):
             return
-        failure = await self._database.try_login(Account(username=username, password=password))
+        failure = await self._database.find_login_error(Account(username=username, password=password))
         if not failure:
             return
         if await self._can_log_in_with_old_password():
@@ -110,7 +112,7 @@ class PasswordRotation:
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
 
     async def _can_log_in_with_old_password(self) -> bool:
-        return bool(self._old_account.password) and not await self._database.try_login(self._old_account)
+        return bool(self._old_account.password) and not await self._database.find_login_error(self._old_account)
 
     async def _run_statements(self, username: str, password: str) -> None:
         change = await self._engine.render_statements(

@@ -164,7 +164,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 CONNECTIONS_MAX: Final = 1000
 """Maximum connections per mount. Each connection in use holds a session."""
 
-USERS: Final = "user/"
+USERS_PREFIX: Final = "user/"
 """`user/<connection>/<name>` stores the lease ID of each user that exists or is being created."""
 
 DELETED_CONFIGS: Final = Records("removed/", Config)
@@ -175,7 +175,7 @@ def _retain_deleted_connection(tx: Transaction, name: str, before: Config | None
     """Retain a deleted connection while it has users to revoke."""
     if after is not None:
         tx.delete(DELETED_CONFIGS.prefix + name)
-    elif tx.list_page(USERS + name, limit=1):
+    elif tx.list_page(USERS_PREFIX + name, limit=1):
         DELETED_CONFIGS.put(tx, name, None, before)
 
 
@@ -186,12 +186,12 @@ STATIC_ROLES: Final = Records("static/", StaticRole, count_max=ROLES_MAX)
 
 def build_user_key(connection: str, username: str) -> str:
     """Return the storage key of a user's lease ID. The username is percent-encoded, so it may have any characters."""
-    return f"{USERS}{connection}/{quote(username, safe='')}"
+    return f"{USERS_PREFIX}{connection}/{quote(username, safe='')}"
 
 
 def delete_user_entries(tx: Transaction, connection: str, usernames: Iterable[str]) -> None:
-    """Delete the `USERS` entries of revoked users. If the connection is deleted and has no users left, purge it."""
+    """Delete the `USERS_PREFIX` entries of revoked users, and purge a deleted connection that has no users left."""
     for username in usernames:
         tx.delete(build_user_key(connection, username))
-    if DELETED_CONFIGS.get(tx, connection) is not None and not tx.list_page(USERS + connection, limit=1):
+    if DELETED_CONFIGS.get(tx, connection) is not None and not tx.list_page(USERS_PREFIX + connection, limit=1):
         tx.delete(DELETED_CONFIGS.prefix + connection)

@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_node.sdk.deprecation import renamed_parameters
 
 REDACTED: Final = "[…]"
-CHARACTERS_MAX: Final = 512
+REDACTED_CHARACTERS_MAX: Final = 512
 """Maximum length of a message after redaction."""
 MESSAGE_CHARACTERS_MAX: Final = 4096
 """Maximum length before redaction. A longer message is replaced entirely: finding quotes takes quadratic time."""
@@ -28,7 +28,7 @@ def redact_message(message: str, original_text: str, safe_words: Collection[str]
     near_match = _NEAR.search(message)
     if near_match is not None:
         return (message[: near_match.end(1)] + _truncate_at_value(near_match[2], original_text) + near_match[3])[
-            :CHARACTERS_MAX
+            :REDACTED_CHARACTERS_MAX
         ]
 
     def redact_quoted(match: re.Match[str]) -> str:
@@ -38,7 +38,7 @@ def redact_message(message: str, original_text: str, safe_words: Collection[str]
             match[0] if word in safe_words or word in original_text or REDACTED in word else f"{quote}{REDACTED}{quote}"
         )
 
-    return _QUOTED.sub(redact_quoted, message)[:CHARACTERS_MAX]
+    return _QUOTED.sub(redact_quoted, message)[:REDACTED_CHARACTERS_MAX]
 
 
 def _truncate_at_value(fragment: str, original_text: str) -> str:

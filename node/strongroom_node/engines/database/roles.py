@@ -26,9 +26,9 @@ from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 
-STATEMENTS: Final = ("creation_statements", "revocation_statements", "renew_statements", "rollback_statements")
+STATEMENT_FIELDS: Final = ("creation_statements", "revocation_statements", "renew_statements", "rollback_statements")
 
 FIELDS: Final = {
     "name": Text("Name of the role."),
@@ -116,7 +116,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         emit_events(engine, tx, name, "role-create" if before is None else "role-update")
     await tx.commit()
     await engine.system.retry_removals(role.db_name)
-    return build_empty_response("; ".join(warnings)) if warnings else None
+    return build_warning_response("; ".join(warnings)) if warnings else None
 
 
 async def _delete(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -135,7 +135,7 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
     def check_fields(dialect: Dialect) -> list[str]:
         return [
             text
-            for field in STATEMENTS
+            for field in STATEMENT_FIELDS
             for text in list_statement_warnings(field, parse_statements(getattr(role, field), dialect))
         ]
 

@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationScheduler
 from strongroom_node.sdk.rotation.passwords import Passwords
 from strongroom_node.sdk.tasks import TaskType
@@ -24,7 +24,7 @@ SCHEDULER: Final = RotationScheduler(
     "rotate-root",
     CONFIGS,
     noun="connection",
-    get_system=lambda name, _config: name,
+    get_system_name=lambda name, _config: name,
     on_rotated=lambda engine, tx, name: emit_events(engine, tx, name, "rotate-root"),
 )
 
@@ -53,7 +53,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
     name = CONFIGS.key(request)
     engine.get_config(name)
     warning = await _rotate(engine, name)
-    return build_empty_response(warning) if warning else None
+    return build_warning_response(warning) if warning else None
 
 
 async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -64,17 +64,17 @@ async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: 
         raise NotFound
     if config.hide_root:
         raise BadRequest("the root password cannot be read: hide_root is set for this connection")
-    task, rotate_at = engine.system.task(ROTATE.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
+    task, rotate_at = engine.system.task(ROTATION_TASK.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
     if task is None or task.at > rotate_at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:
-            engine.system.schedule(tx, ROTATE.name, name, rotate_at, name)
+            engine.system.schedule(tx, ROTATION_TASK.name, name, rotate_at, name)
         await tx.commit()
     account, next_password = config.root.given, config.root.next
     data = {"username": account.username, "password": account.password}
     return Response(data={**data, "next_password": next_password} if next_password else data)
 
 
-ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate, is_task=True)))
+ROTATION_TASK: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate, is_task=True)))
 
 PATHS = (
     Path(

@@ -26,7 +26,7 @@ from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import (
     RotationScheduler,
     describe_rotation,
@@ -62,14 +62,14 @@ FIELDS: Final = {
 
 GROUPS_LISTED_MAX: Final = 8
 
-DISALLOWED_RETRY_SECONDS: Final = 3600.0
+SUSPENDED_ROLE_RETRY_SECONDS: Final = 3600.0
 """Retry interval for a role that its connection no longer allows, or whose connection was deleted."""
 
 SCHEDULER: Final = RotationScheduler(
     "rotate-role",
     STATIC_ROLES,
     noun="role",
-    get_system=lambda _name, role: role.db_name,
+    get_system_name=lambda _name, role: role.db_name,
     on_rotated=lambda engine, tx, name: emit_events(engine, tx, name, "static-creds-create", "rotate"),
 )
 
@@ -121,9 +121,9 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         warnings = list(list_statement_warnings("rotation_statements", statements))
         warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
         is_new = before is None or before.db_name != role.db_name
-        may_skip = before is None or request.get("password")  # Terraform sends the field again without a password
+        may_skip_rotation = before is None or request.get("password")  # Terraform resends the flag without a password
         skip_import_rotation = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
-        needs_initial_rotation = is_new and not (may_skip and skip_import_rotation)
+        needs_initial_rotation = is_new and not (may_skip_rotation and skip_import_rotation)
         if needs_initial_rotation:
             engine.system.require_no_hold()
         if is_new:
@@ -148,7 +148,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     if is_new and role.second_username and database is not None:
         warnings.append(await _build_membership_warning(database, role))
     warning = "; ".join(filter(None, warnings))
-    return build_empty_response(warning) if warning else None
+    return build_warning_response(warning) if warning else None
 
 
 async def _build_membership_warning(database: Database, role: StaticRole) -> str:
@@ -218,7 +218,7 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
     """Run the scheduled rotation and return the time of the next attempt.
 
     A rotation that missed its window waits for the next one. If the connection is missing or does not allow the role,
-    the rotation is retried after `DISALLOWED_RETRY_SECONDS`.
+    the rotation is retried after `SUSPENDED_ROLE_RETRY_SECONDS`.
     """
     try:
         return await SCHEDULER.run_task(partial(_rotate, is_task=True), engine, name)
@@ -227,7 +227,7 @@ async def _run_scheduled_rotation(engine: DatabaseEngine, name: str) -> float | 
         if engine.suspended_roles.get(name) != reason:
             _log.warning("password not rotated", mount=engine.mount.path, role=name, error=reason)
             engine.suspended_roles[name] = reason
-        return engine.system.now() + DISALLOWED_RETRY_SECONDS
+        return engine.system.now() + SUSPENDED_ROLE_RETRY_SECONDS
 
 
 async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -235,7 +235,7 @@ async def _rotate_now(engine: DatabaseEngine, request: Request) -> Response | No
     if STATIC_ROLES.get(engine.view, name) is None:
         raise BadRequest("no static role found for role name")
     warning = await _rotate(engine, name)
-    return build_empty_response(warning) if warning else None
+    return build_warning_response(warning) if warning else None
 
 
 # --- reading
@@ -255,7 +255,7 @@ def describe_role(role: StaticRole) -> dict[str, Any]:
     }
 
 
-async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
+async def _read_credentials(engine: DatabaseEngine, request: Request) -> Response | None:
     """Return the current credentials."""
     name = STATIC_ROLES.key(request)
     role = await SCHEDULER.read_after_rotation(engine, name)
@@ -268,7 +268,7 @@ async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
     return response
 
 
-ROTATE: Final = TaskType(SCHEDULER.task, _run_scheduled_rotation)
+ROTATION_TASK: Final = TaskType(SCHEDULER.task, _run_scheduled_rotation)
 
 PATHS = (
     *STATIC_ROLES.paths(
@@ -286,7 +286,7 @@ PATHS = (
     ),
     Path(
         "static-creds/{name}",
-        read=_read,
+        read=_read_credentials,
         record=STATIC_ROLES.locate,
         response_fields={
             "username": Text("Name of the user."),

@@ -20,7 +20,8 @@ USERS_MAX: Final = 10_000
 async def _find_unleased_users(engine: DatabaseEngine, connection: str, database: Database) -> list[str]:
     """Return the names of users without a lease.
 
-    Without ownership marks, every user whose name has the template's fixed prefix is included. If the template
+    An ownership mark is text, stored with a database user, that names the mount and the lease that created the user.
+    In a database without marks, every user whose name has the template's fixed prefix is included. If the template
     has no fixed prefix, any name could match, so only users recorded in this mount count.
     """
     template, now = database.config.username_template, engine.system.now()
@@ -30,12 +31,12 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
         marks = await execute(
             "list", lambda session: session.list_marked_users(engine.mark_prefix, name_prefix, USERS_MAX)
         )
-    leases = {
+    lease_ids_by_user = {
         name: mark.removeprefix(engine.mark_prefix) or (recorded_lease_id or b"").decode()
         for name, mark in marks.items()
         if (recorded_lease_id := engine.view.get(build_user_key(connection, name))) is not None or mark or name_prefix
     }
-    return [name for name, lease_id in leases.items() if not engine.system.has_lease(lease_id)]
+    return [name for name, lease_id in lease_ids_by_user.items() if not engine.system.has_lease(lease_id)]
 
 
 async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
@@ -48,8 +49,8 @@ async def _list(engine: DatabaseEngine, request: Request) -> Response | None:
     return listing(remaining_names[:limit] if limit > 0 else remaining_names)
 
 
-def _is_orphaned(engine: DatabaseEngine, connection: str, name: str) -> bool:
-    """Return whether a user has a `USERS` entry but no lease. The entry reserves the name even if the user is gone."""
+def _has_orphaned_entry(engine: DatabaseEngine, connection: str, name: str) -> bool:
+    """Return whether a user has a `USERS_PREFIX` entry but no lease. The entry keeps the name reserved."""
     recorded_lease_id = engine.view.get(build_user_key(connection, name))
     return recorded_lease_id is not None and not engine.system.has_lease(recorded_lease_id.decode())
 
@@ -67,7 +68,7 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
         )
         async with database.open_change() as execute:
             await execute("remove", lambda session: session.delete_users([removal]))
-    elif not _is_orphaned(engine, connection, name):
+    elif not _has_orphaned_entry(engine, connection, name):
         raise BadRequest(f"{name} was not created by this mount, or still has a lease")
     with engine.view.transaction() as tx:
         delete_user_entries(tx, connection, [name])

@@ -9,7 +9,7 @@ from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplat
 
 FIELDS: Final = ("DisplayName", "RoleName")
 
-_QUOTE_CHARACTERS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
+_UNSAFE_CHARACTER_REPLACEMENTS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
 """Replaces the characters that could end a quoted string or a statement.
 
 Escaping is not enough: callers control display names, and a database parses an `EXECUTE` string twice.
@@ -18,7 +18,7 @@ Escaping is not enough: callers control display names, and a database parses an 
 
 def sanitize_display_name(display_name: str) -> str:
     """Replace the characters with which a caller's name could escape from a statement."""
-    return display_name.translate(_QUOTE_CHARACTERS)
+    return display_name.translate(_UNSAFE_CHARACTER_REPLACEMENTS)
 
 
 @lru_cache(maxsize=64)

@@ -1,7 +1,8 @@
 """Delete the unreferenced GCP objects in an account's ledger: role grants, keys, and a roleset's service account.
 
-Cleanup runs at the end of each change, and as a task in case the node stops. An entry leaves the ledger when its object
-was deleted. An object that GCP does not find may still be propagating, so its entry stays until `consistent_at`.
+The ledger is the write-ahead record of what the mount has created for one service account. Cleanup runs at the end of
+each change, and as a task in case the node stops. An entry is removed from the ledger once its object is deleted.
+An object that GCP does not find may still be propagating, so its entry stays until `consistent_at`.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -28,10 +29,10 @@ from strongroom_storage.view import StorageView
 
 POLL_INTERVAL_SECONDS: Final = 60.0
 """How often cleanup polls for an object that is not yet visible in GCP."""
-CONFLICT_RETRY_SECONDS: Final = 20.0
+CONFLICT_RETRY_TIMEOUT_SECONDS: Final = 20.0
 CLOCK_SKEW_SECONDS: Final = 30.0
 """The allowed skew between this node's clock and the creation times that GCP reports."""
-DELETED_MEMBER_SECONDS: Final = 60 * 86400.0
+DELETED_ACCOUNT_PURGE_SECONDS: Final = 60 * 86400.0
 """Time within which GCP itself removes a deleted account from all policies. Cleanup gives up after that."""
 
 _log = structlog.get_logger("gcp")
@@ -71,7 +72,7 @@ def find_garbage(ledger: Ledger, referencing_records: dict[str, ManagedAccount])
     )
 
 
-def is_from_attempt(key: KeyResource, attempts: Iterable[float]) -> bool:
+def was_created_during_attempt(key: KeyResource, attempts: Iterable[float]) -> bool:
     """Return whether GCP generated a key during one of the requests whose response was lost."""
     if key.key_origin != "GOOGLE_PROVIDED" or key.valid_after_time is None:
         return False
@@ -85,8 +86,8 @@ class _CleanupRun:
     def __init__(self, engine: GCPSecretsEngine, ledger: Ledger) -> None:
         self._engine, self._gcp, self._ledger = engine, engine.gcp, ledger
         self._now = engine.system.now()
-        self._is_consistent = self._now >= ledger.consistent_at
-        self._state = AccountState.EXPECTED
+        self._is_propagation_complete = self._now >= ledger.consistent_at
+        self._account_state = AccountState.EXPECTED
         self.errors: list[CloudError] = []
 
     async def delete(self, garbage: Garbage) -> None:
@@ -115,20 +116,20 @@ class _CleanupRun:
         except CloudError as error:
             if not is_not_found(error):
                 raise
-            self._state = AccountState.MISSING
+            self._account_state = AccountState.MISSING
             return
         if not ledger.unique_id and (ledger.creation_tag == IMPORTED_TAG or ledger.creation_tag in account.description):
             self._ledger = replace(ledger, unique_id=account.unique_id)
         elif ledger.unique_id != account.unique_id:
-            self._state = AccountState.REPLACED
+            self._account_state = AccountState.REPLACED
 
-    async def _store(self, edit: Callable[[Ledger], Ledger]) -> None:
+    async def _update_ledger(self, edit: Callable[[Ledger], Ledger]) -> None:
         await self._engine.store_ledger(self._ledger.name, edit)
 
     async def _remove_roles(self, name: str, roles: tuple[str, ...]) -> None:
         ledger, resource, rest = self._ledger, parse_resource(name), self._gcp.rest
         members = {f"deleted:serviceAccount:{ledger.email}?uid={ledger.unique_id}"}
-        if self._state is not AccountState.REPLACED:
+        if self._account_state is not AccountState.REPLACED:
             members.add(f"serviceAccount:{ledger.email}")
 
         async def remove() -> bool:
@@ -140,23 +141,26 @@ class _CleanupRun:
             return True
 
         try:
-            deadline = rest.compute_deadline(CONFLICT_RETRY_SECONDS)
+            deadline = rest.compute_deadline(CONFLICT_RETRY_TIMEOUT_SECONDS)
             is_removed = await policies.retry_edit(
                 self._gcp, remove, is_pending=policies.is_conflict, deadline=deadline
             )
         except CloudError as error:
             is_purged = (
-                self._state is not AccountState.EXPECTED and self._now > ledger.consistent_at + DELETED_MEMBER_SECONDS
+                self._account_state is not AccountState.EXPECTED
+                and self._now > ledger.consistent_at + DELETED_ACCOUNT_PURGE_SECONDS
             )
             if not (is_not_found(error) or is_purged):
                 raise
             is_removed = False
-        if is_removed or self._is_consistent:
-            await self._store(lambda stored: replace(stored, grants=subtract_bindings(stored.grants, {name: roles})))
+        if is_removed or self._is_propagation_complete:
+            await self._update_ledger(
+                lambda stored: replace(stored, grants=subtract_bindings(stored.grants, {name: roles}))
+            )
 
     async def _delete_account(self) -> None:
         ledger = self._ledger
-        if self._state is AccountState.EXPECTED:
+        if self._account_state is AccountState.EXPECTED:
             await self._engine.system.require_active()
             url = AccountName(ledger.project, ledger.unique_id).build_url()  # no other account ever has this ID
             try:
@@ -165,30 +169,36 @@ class _CleanupRun:
                 if is_not_found(error):
                     return  # the next pass decides whether it is deleted or still propagating
                 raise
-        elif self._state is AccountState.MISSING and not self._is_consistent:
+        elif self._account_state is AccountState.MISSING and not self._is_propagation_complete:
             return
-        await self._store(lambda stored: replace(stored, creation_tag="", key_ids=(), key_attempts=(), leased_keys={}))
+        await self._update_ledger(
+            lambda stored: replace(stored, creation_tag="", key_ids=(), key_attempts=(), leased_keys={})
+        )
 
     async def _delete_key(self, key_id: str) -> None:
         await self._engine.system.require_active()
-        if await gcp_iam.delete_key(self._gcp, self._ledger.name, key_id) or self._is_consistent:
-            await self._store(lambda stored: replace(stored, key_ids=tuple(sorted({*stored.key_ids} - {key_id}))))
+        if await gcp_iam.delete_key(self._gcp, self._ledger.name, key_id) or self._is_propagation_complete:
+            await self._update_ledger(
+                lambda stored: replace(stored, key_ids=tuple(sorted({*stored.key_ids} - {key_id})))
+            )
 
     async def _delete_orphaned_keys(self) -> None:
-        """Delete the keys of a roleset's account that were created during an attempt, and that nothing references."""
+        """Delete the keys of a roleset's account that nothing references because the creation response was lost."""
         ledger, system = self._ledger, self._engine.system
         recorded_key_ids = {
             *ledger.key_ids,
             *(key_id for key_id, lease in ledger.leased_keys.items() if system.has_lease(lease)),
         }
-        for key in await gcp_iam.list_keys(self._gcp, ledger.name) if self._state is AccountState.EXPECTED else ():
-            if key.id not in recorded_key_ids and is_from_attempt(key, ledger.key_attempts):
+        for key in (
+            await gcp_iam.list_keys(self._gcp, ledger.name) if self._account_state is AccountState.EXPECTED else ()
+        ):
+            if key.id not in recorded_key_ids and was_created_during_attempt(key, ledger.key_attempts):
                 await system.require_active()
                 await gcp_iam.delete_key(self._gcp, ledger.name, key.id)
         if expired_attempts := {
             attempt for attempt in ledger.key_attempts if self._now >= attempt + PROPAGATION_SECONDS_MAX
         }:
-            await self._store(
+            await self._update_ledger(
                 lambda stored: replace(stored, key_attempts=tuple({*stored.key_attempts} - expired_attempts))
             )
 
@@ -243,20 +253,20 @@ def schedule_cleanup(engine: GCPSecretsEngine, tx: Transaction, email: str, dela
 
 async def clean_up_mount(engine: GCPSecretsEngine) -> None:
     """Delete everything that the mount has created, because it is being disabled. Log what remains."""
-    outage = ""
+    unreachable_reason = ""
     for email in LEDGERS.names(engine.view):
         async with engine.lock(email):
             if (ledger := LEDGERS.get(engine.view, email)) is None:
                 continue
             await engine.store_ledger(ledger.name, partial(replace, record_keys=()))
-            reason = outage or "a new object is not yet visible in GCP"
+            reason = unreachable_reason or "a new object is not yet visible in GCP"
             try:
-                if not outage and await clean_up(engine, email):
+                if not unreachable_reason and await clean_up(engine, email):
                     continue
             except (CloudError, SystemRejected, BadRequest) as error:
                 reason = str(error)
             except SystemUnreachable as error:
-                reason = outage = str(error)  # further calls would only add their timeouts
+                reason = unreachable_reason = str(error)  # further calls would only add their timeouts
             if any(garbage := find_garbage(engine.get_ledger(ledger.name), {})):
                 leftovers = {"roles": garbage.grants, "keys": garbage.key_ids, "is_roleset": garbage.includes_account}
                 _log.error(

@@ -1,4 +1,4 @@
-"""A gcp mount: its locks, its ledgers, and the errors of its calls."""
+"""A gcp mount: its locks, its ledgers (write-ahead records of the GCP objects it creates), and its error handling."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -64,7 +64,7 @@ class GCPSecretsEngine(GCPMount):
         except CloudError as error:
             raise BadRequest(str(error)) from None
 
-    async def retry_while_new(
+    async def retry_while_propagating(
         self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
     ) -> T:
         """Retry a call while the account or its token key may still be propagating within GCP."""

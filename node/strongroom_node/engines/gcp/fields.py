@@ -76,9 +76,9 @@ async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_pr
     if stored_project:
         return await fetch()
     try:
-        return await engine.gcp.rest.retry_until_consistent(fetch, is_pending=gcp_iam.may_be_too_new)
+        return await engine.gcp.rest.retry_until_consistent(fetch, is_pending=gcp_iam.may_be_propagating)
     except CloudError as error:
-        if not gcp_iam.may_be_too_new(error):
+        if not gcp_iam.may_be_propagating(error):
             raise
         raise BadRequest(
             f"{error} (retried for {CONSISTENCY_TIMEOUT_SECONDS:.0f} s in case the account was still propagating)"
@@ -88,7 +88,7 @@ async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_pr
 async def apply_managed_fields(
     engine: GCPSecretsEngine, request: Request, account: ManagedAccount
 ) -> tuple[ManagedAccount, list[str]]:
-    """Apply `MANAGED_FIELDS` to a record, whose `secret_type` is empty if it is new. Also return warnings."""
+    """Return the record updated with the request's `MANAGED_FIELDS`, and warnings. A new one has no `secret_type`."""
     secret_type = request.get("secret_type", "") or account.secret_type or ACCESS_TOKEN
     if secret_type not in {ACCESS_TOKEN, ACCOUNT_KEY}:
         raise BadRequest(f'invalid "secret_type" value: use {ACCESS_TOKEN} or {ACCOUNT_KEY}')
@@ -115,11 +115,11 @@ def require_account(
     records: Records[ManagedAccount], engine: GCPSecretsEngine, request: Request, secret_type: str = ""
 ) -> ManagedAccount:
     """Return the record that a request names. Raises BadRequest unless it exists and issues this type of secret."""
-    account, noun = records.find(engine, request), f'{records.prefix.rstrip("/")} "{records.key(request)}"'
+    account, label = records.find(engine, request), f'{records.prefix.rstrip("/")} "{records.key(request)}"'
     if account is None:
-        raise BadRequest(f"{noun} does not exist")
+        raise BadRequest(f"{label} does not exist")
     if secret_type not in {"", account.secret_type}:
-        raise BadRequest(f"{noun} has the secret type {account.secret_type}, but this path requires {secret_type}")
+        raise BadRequest(f"{label} has the secret type {account.secret_type}, but this path requires {secret_type}")
     return account
 
 

@@ -1,9 +1,9 @@
 """Leased service account keys.
 
-GCP chooses a key's ID, and a key has no label, so the intent holds only the account and the time. A key whose response
-was lost is unusable, because its private part is lost too, but it counts against the account's limit. Cleanup deletes
-it from a roleset's account. On a static account it could be an operator's key, so it is only listed in the error that
-reports the key limit.
+GCP chooses a key's ID, and a key has no label, so the intent (the write-ahead record of the lease) holds only the
+account and the time. If the response to a creation is lost, the key is unusable, because the private key is lost too,
+but it counts against the account's limit. Cleanup deletes such a key from a roleset's account. On a static account it
+could be an operator's key, so it is only listed in the error that reports the key limit.
 """
 
 import hashlib
@@ -72,7 +72,7 @@ async def create_key(
         return await gcp_iam.create_key(engine.gcp, account, algorithm, key_type)
     except (CloudError, CloudThrottled) as error:
         keys = []
-        if isinstance(error, CloudThrottled) or gcp_iam.is_key_limit(error):
+        if isinstance(error, CloudThrottled) or gcp_iam.may_be_key_limit_error(error):
             with suppress(RequestError):
                 keys = await gcp_iam.list_keys(engine.gcp, account)
         if len(keys) < KEYS_MAX:
@@ -122,7 +122,7 @@ async def _create_leased_key(
     options = [request.get(field) or choices[0] for field, choices in _CHOICES.items()]
     async with Creation(intent, rejections=REJECTIONS) as creation:
         send = partial(creation.send, partial(create_key, engine, account.name, *options))
-        key = await engine.retry_while_new(account, send, is_pending=gcp_iam.may_be_too_new)
+        key = await engine.retry_while_propagating(account, send, is_pending=gcp_iam.may_be_propagating)
     lease = replace(lease, key_id=key.id)
     secret.internal = msgspec.to_builtins(lease)
 

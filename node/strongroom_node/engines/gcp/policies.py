@@ -121,14 +121,14 @@ def _build_policy_url(resource: Resource, method: str) -> str:
 
 async def fetch_policy(gcp: GCPClient, resource: Resource) -> Policy:
     """Read a resource's policy. Raises CloudError."""
-    resource_type, parameter = resource.type, resource.type.version_parameter
+    resource_type, version_parameter = resource.type, resource.type.version_parameter
     bodies = {"body": {"options": {"requestedPolicyVersion": POLICY_VERSION}}, "empty-body": {}, "none": None}
     document = await gcp.call(
         resource_type.method,
         _build_policy_url(resource, "getIamPolicy"),
         operation=f"read the IAM policy of {resource.canonical_name}",
-        query=None if parameter in bodies else {parameter: str(POLICY_VERSION)},
-        json=bodies.get(parameter),
+        query=None if version_parameter in bodies else {version_parameter: str(POLICY_VERSION)},
+        json=bodies.get(version_parameter),
         is_idempotent=True,
     )
     if resource_type == DATASET:

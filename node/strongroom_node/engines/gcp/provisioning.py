@@ -1,4 +1,7 @@
-"""The steps that rolesets and static accounts share. Each writes the account's ledger before it changes GCP."""
+"""The provisioning steps that rolesets and static accounts share.
+
+Each step updates the account's ledger, the write-ahead record of what the mount creates, before it changes GCP.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -30,7 +33,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_base62
 
-TAG_CHARACTERS: Final = 24
+CREATION_TAG_CHARACTERS: Final = 24
 DISPLAY_NAME_CHARACTERS_MAX: Final = 100
 
 
@@ -67,7 +70,7 @@ class AccountChange:
 
     async def create_account(self) -> None:
         """Create the service account of a roleset."""
-        name, tag = self.account.name, random_base62(TAG_CHARACTERS)
+        name, tag = self.account.name, random_base62(CREATION_TAG_CHARACTERS)
         properties = {
             "displayName": f"Service account for Vault secrets backend role set {self._name}"[
                 :DISPLAY_NAME_CHARACTERS_MAX
@@ -100,10 +103,10 @@ class AccountChange:
         """Add the roles of the record's bindings that the account lacks."""
         for resource, roles in canonicalize_bindings(self.account.bindings).items():
             grant = partial(self._grant_missing_roles, resource, roles)
-            await policies.retry_edit(self._gcp, grant, is_pending=self._is_grant_pending, deadline=self._deadline)
+            await policies.retry_edit(self._gcp, grant, is_pending=self._is_grant_retryable, deadline=self._deadline)
 
-    def _is_grant_pending(self, error: CloudError) -> bool:
-        """Return whether the policy has changed, or the account has not propagated to the resource's service."""
+    def _is_grant_retryable(self, error: CloudError) -> bool:
+        """Return whether to retry: the policy changed concurrently, or the account has not propagated yet."""
         return policies.is_conflict(error) or (error.status == 400 and self.account.email in error.reason)
 
     async def _grant_missing_roles(self, name: str, roles: tuple[str, ...]) -> None:
@@ -116,8 +119,9 @@ class AccountChange:
         try:
             await policies.write_policy(self._gcp, resource, policy.add_roles(member, missing))
         except REJECTIONS as error:
-            # If an administrator adds these roles now, cleanup must not remove them. But Cloud Storage takes a PUT,
-            # which the HTTP client repeats on a lost connection, so its conflict may be with this very write.
+            # Roll back the ledger, so that cleanup does not remove these roles if an administrator adds them later.
+            # The exception is a conflict from Cloud Storage: the HTTP client retries its PUT after a lost connection,
+            # so the first attempt may have succeeded and caused the conflict.
             if not (
                 resource.type.service == "storage" and isinstance(error, CloudError) and policies.is_conflict(error)
             ):
@@ -129,7 +133,7 @@ class AccountChange:
         if self.account.secret_type != ACCESS_TOKEN:
             return
         key = await self._gcp.rest.retry_until_consistent(
-            self._try_create_key, is_pending=gcp_iam.may_be_too_new, deadline=self._deadline
+            self._try_create_key, is_pending=gcp_iam.may_be_propagating, deadline=self._deadline
         )
         token_key = gcp_iam.parse_created_key(key)
         self.account = replace(self.account, token_key=token_key, changed_at=self._engine.system.now())

@@ -58,7 +58,7 @@ class ImpersonatedAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
 class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Everything that the mount has created, or is about to create, for one service account.
 
-    Rolesets and static accounts have no lease, so this record is their intent. It is written before each change in
+    Rolesets and static accounts have no lease, so this is their write-ahead record. It is written before each change in
     GCP. Cleanup deletes only the listed objects that no roleset or static account references.
     """
 

@@ -30,7 +30,11 @@ _STORAGE_COLLECTIONS: Final = {"buckets": "b", "objects": "o"}
 
 
 class ResourceType(NamedTuple):
-    """One line of `resource_types.txt`. In `pattern`, `*` matches an ID."""
+    """One line of `resource_types.txt`. In `pattern`, `*` matches an ID.
+
+    `prefix` is the API's path prefix. The other fields describe the `getIamPolicy` call: its HTTP method, the separator
+    between the resource's URL and the call's name, and how the policy version is requested.
+    """
 
     service: str
     pattern: str

@@ -58,8 +58,8 @@ async def _write_roleset(engine: GCPSecretsEngine, request: Request) -> Response
     name = ROLESETS.key(request)
     async with engine.lock(ROLESETS.prefix + name):
         before = ROLESETS.get(engine.view, name)
-        template = ManagedAccount(secret_type="", project=_read_project(request, before), email="")
-        roleset, warnings = await apply_managed_fields(engine, request, before or template)
+        blank_account = ManagedAccount(secret_type="", project=_read_project(request, before), email="")
+        roleset, warnings = await apply_managed_fields(engine, request, before or blank_account)
         if not roleset.bindings:
             raise BadRequest("bindings are required for a role set")
         if before is not None and canonicalize_bindings(before.bindings) == canonicalize_bindings(roleset.bindings):

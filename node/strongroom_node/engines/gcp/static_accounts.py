@@ -27,8 +27,8 @@ from strongroom_node.sdk.response import Response
 async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
     name = STATIC_ACCOUNTS.key(request)
     async with engine.lock(STATIC_ACCOUNTS.prefix + name):
-        template = ManagedAccount(secret_type="", project="", email="", changed_at=engine.system.now())
-        before = STATIC_ACCOUNTS.get(engine.view, name) or template
+        blank_account = ManagedAccount(secret_type="", project="", email="", changed_at=engine.system.now())
+        before = STATIC_ACCOUNTS.get(engine.view, name) or blank_account
         email = read_email(request, before.email)
         account, warnings = await apply_managed_fields(engine, request, before)
         with engine.track_request("make"):

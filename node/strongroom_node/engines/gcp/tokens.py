@@ -45,7 +45,9 @@ async def _issue_token(records: Records[ManagedAccount], engine: GCPSecretsEngin
         raise Internal("no service account key is stored for generating access tokens: call rotate-key")
     fetch = partial(engine.gcp.fetch_access_token, account.token_key, account.token_scopes)
     with engine.track_request("login"):
-        token = await engine.retry_while_new(account, fetch, is_pending=lambda error: error.code == "invalid_grant")
+        token = await engine.retry_while_propagating(
+            account, fetch, is_pending=lambda error: error.code == "invalid_grant"
+        )
     now = engine.system.now()
     return build_token_response(token.value, now + token.expires_in, now)
 

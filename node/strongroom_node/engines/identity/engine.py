@@ -22,7 +22,7 @@ METADATA_VALUE_BYTES_MAX: Final = 512
 NAME_BYTES_MAX: Final = 1024
 
 FindVaultGrant = Callable[[str], tuple[str, str, str, tuple[str, ...]] | None]
-"""Returns the provider, client ID, entity ID and scopes of a valid access token from before a takeover, or None."""
+"""Returns the provider, client ID, entity ID and scopes of a valid access token that Vault issued, or None."""
 
 
 class IdentityName(Text):
@@ -91,7 +91,7 @@ def normalize_policies(names: list[str]) -> tuple[str, ...]:
 
 
 def parse_policy_changes(names: list[str]) -> dict[str, Any]:
-    """Return the fields of an entity or group that a request's `policies` set. Raises BadRequest."""
+    """Return the entity or group fields to store for a request's `policies`. Raises BadRequest."""
     policies, display_policies = normalize_policies(names), tuple(sorted(set(names) - {""}))
     return {"policies": policies, "policies_as_given": () if display_policies == policies else display_policies}
 

@@ -17,7 +17,7 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros
@@ -152,7 +152,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         entity = engine.store.read_entity_uncached(entity_id)
         if entity is not None:
             aliases = [summarize_alias(engine, alias) for alias in entity.aliases]
-            info[entity_id] = encode_if_many({"aliases": aliases, "name": entity.name}, len(ids))
+            info[entity_id] = pre_encode_if_many_records({"aliases": aliases, "name": entity.name}, len(ids))
     return listing(ids, info)
 
 

@@ -13,7 +13,7 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Alias, Entity
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, Text
 from strongroom_node.sdk.path import Path
@@ -48,35 +48,35 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     now = engine.store.now()
     with engine.store.view.transaction() as tx:
         current_owner = _find_current_owner(tx, alias_id, accessor, name)
-        existing = None
+        alias = None
         if current_owner is not None:
-            existing = _find_alias(current_owner, alias_id) if alias_id else current_owner.get_alias(accessor)
+            alias = _find_alias(current_owner, alias_id) if alias_id else current_owner.get_alias(accessor)
         target = _resolve_target_entity(tx, request, current_owner, now)
-        if existing is None:
+        if alias is None:
             if mount is None:
                 raise BadRequest("invalid alias ID")
-            existing = entities.build_alias(target.id, accessor, mount.type, name, now)
-            existing = msgspec.structs.replace(existing, local=mount.local, custom_metadata={})
+            alias = entities.build_alias(target.id, accessor, mount.type, name, now)
+            alias = msgspec.structs.replace(alias, local=mount.local, custom_metadata={})
         changes: dict[str, Any] = {"owner": target.id, "updated": now}
-        if name and name != existing.name:
+        if name and name != alias.name:
             changes.update(name=name, spelling="")
         if mount is not None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
         if request.has("custom_metadata"):
             changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
         if current_owner is not None and current_owner.id != target.id:
-            entities.remove_alias(tx, current_owner, existing.id, now)
-        entities.put_alias(tx, target, msgspec.structs.replace(existing, **changes), now)
+            entities.remove_alias(tx, current_owner, alias.id, now)
+        entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
     await tx.commit()
-    return Response(data={"canonical_id": target.id, "id": existing.id})
+    return Response(data={"canonical_id": target.id, "id": alias.id})
 
 
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
     """Return the entity that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
         return entities.get_by_alias(tx, accessor, name)
-    owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
-    current_owner = None if owner is None else entities.get(tx, owner.decode())
+    owner_id = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
+    current_owner = None if owner_id is None else entities.get(tx, owner_id.decode())
     if current_owner is None:
         raise BadRequest("invalid alias ID")
     return current_owner
@@ -97,8 +97,8 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete an entity alias."""
     alias_id = request.fields["id"]
     with engine.store.view.transaction() as tx:
-        owner = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
-        entity = None if owner is None else entities.get(tx, owner.decode())
+        owner_id = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
+        entity = None if owner_id is None else entities.get(tx, owner_id.decode())
         if entity is not None:
             entities.remove_alias(tx, entity, alias_id, engine.store.now())
     await tx.commit()
@@ -126,7 +126,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         )
         if alias is not None:
             description = describe_alias(engine, alias)
-            info[alias_id] = encode_if_many({key: description[key] for key in listed_fields}, len(ids))
+            info[alias_id] = pre_encode_if_many_records({key: description[key] for key in listed_fields}, len(ids))
     return listing(ids, info)
 
 

@@ -17,7 +17,7 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
-from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros
@@ -30,7 +30,7 @@ _FindGroup = Callable[[Transaction], Group | None]
 """Returns the group that a request updates, or None if it creates one."""
 
 MEMBERS_MAX: Final = 250_000
-"""Maximum number of members in one request; the listener's default limit on strings in a body."""
+"""Maximum number of members in one request. It equals the listener's default limit on the strings in a JSON body."""
 
 _REMOVAL_BATCH_SIZE: Final = 5000
 """Number of memberships that one transaction removes when a group is deleted."""
@@ -112,7 +112,7 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _parse_changes(request), engine.store.now()
     member_changes: list[groups.MemberChange] = []
-    await _require_entities(engine, request, find)
+    await _precheck_member_entities(engine, request, find)
     with engine.store.view.transaction() as tx:
         before = find(tx)
         group_type = _resolve_group_type(request, before)
@@ -138,7 +138,7 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 
 
-async def _require_entities(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
+async def _precheck_member_entities(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
     """Reject an unknown new member before the first batch is stored, if the member list needs several batches.
 
     Each batch checks its own members again.
@@ -229,7 +229,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
             details: dict[str, Any] = {"name": group.name, "num_member_entities": members, "num_parent_groups": parents}
             if group.alias is not None:
                 details["alias"] = summarize_alias(engine, group.alias)
-            info[group_id] = encode_if_many(details, len(ids))
+            info[group_id] = pre_encode_if_many_records(details, len(ids))
             await pacer.add_work(1 + (members + parents) * KEY_COST)
     return listing(ids, info)
 

@@ -8,7 +8,7 @@ from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, describe_alias, validate_name
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
 from strongroom_node.sdk.path import Path
@@ -60,10 +60,10 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
     """Return the group that currently has the alias. Raise BadRequest for an unknown alias ID."""
     if not alias_id:
-        owner_id = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if owner_id is None else groups.get(tx, keys.unpack_pair(owner_id)[1])
-    owner = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
-    current_owner = None if owner is None else groups.get(tx, owner.decode())
+        index_entry = tx.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
+        return None if index_entry is None else groups.get(tx, keys.unpack_pair(index_entry)[1])
+    owner_id = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
+    current_owner = None if owner_id is None else groups.get(tx, owner_id.decode())
     if current_owner is None:
         raise BadRequest("invalid group alias ID")
     return current_owner
@@ -84,8 +84,8 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a group alias. The group remains."""
     alias_id = request.fields["id"]
     with engine.store.view.transaction() as tx:
-        owner = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
-        group = None if owner is None else groups.get(tx, owner.decode())
+        owner_id = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
+        group = None if owner_id is None else groups.get(tx, owner_id.decode())
         if group is not None:
             groups.put(tx, group, msgspec.structs.replace(group, alias=None, updated=engine.store.now()))
     await tx.commit()
@@ -101,7 +101,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         group = engine.store.get_group_by_alias_id(alias_id)
         if group is not None and group.alias is not None:
             description = describe_alias(engine, group.alias)
-            info[alias_id] = encode_if_many({key: description[key] for key in listed_fields}, len(ids))
+            info[alias_id] = pre_encode_if_many_records({key: description[key] for key in listed_fields}, len(ids))
     return listing(ids, info)
 
 

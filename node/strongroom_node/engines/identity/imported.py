@@ -1,4 +1,4 @@
-"""Store entities, groups and aliases under the IDs that they have on another server.
+"""Import entities, groups and aliases from another server, preserving their IDs.
 
 Policy templates, secret paths and OIDC subjects contain these IDs, so new ones would change who may read what.
 """

@@ -1,7 +1,8 @@
 """Service account tokens, and the objects that exist for the duration of their leases.
 
-The permissions that Vault documents do not include reading accounts, roles or bindings. An object is therefore deleted
-only if its name was free and is reserved for the lease, and if it still has the UID that its creation returned.
+The RBAC permissions in Vault's documentation do not allow reading accounts, roles or bindings, so the engine cannot
+check who owns an object. It therefore deletes an object only if the name was unused and is reserved for the lease, and
+if the object still has the UID that its creation returned.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,7 +11,7 @@ from typing import Any, Final
 
 from strongroom_node.engines.kubernetes.engine import (
     ROLES,
-    THROTTLED_SECONDS_MAX,
+    THROTTLED_RETRY_TIMEOUT_SECONDS,
     CallRejected,
     KubernetesSecretsEngine,
     Role,
@@ -36,11 +37,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.reservations import Reservation, release_reservation
 from strongroom_node.sdk.response import Response, Secret
 
-IN_FLIGHT_SECONDS_MAX: Final = THROTTLED_SECONDS_MAX + web.RESPONSE_TIMEOUT_SECONDS + 5.0
+IN_FLIGHT_SECONDS_MAX: Final = THROTTLED_RETRY_TIMEOUT_SECONDS + web.RESPONSE_TIMEOUT_SECONDS + 5.0
 """How long revocation waits for a creation request that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""Delay before revocation runs a second time, because the API cannot time out a request that a node sends late."""
+"""Delay before revocation runs again, in case a stalled node sends its creation request after the first revocation."""
 
 _NOT_FOUND: Final = 404
 _CONFLICT: Final = 409
@@ -122,7 +123,10 @@ async def _select_namespace(engine: KubernetesSecretsEngine, client: KubernetesC
 async def _require_unused_names(
     engine: KubernetesSecretsEngine, client: KubernetesClient, manifests: Sequence[Manifest]
 ) -> None:
-    """Raise BadRequest if a dry run finds an existing object, which revoking an interrupted creation would delete."""
+    """Raise BadRequest if a dry run finds that an object already exists.
+
+    Otherwise, if the creation were interrupted, its revocation would delete that existing object.
+    """
     for manifest in manifests:
         try:
             await engine.call(client, "lookup", "POST", f"{manifest.collection}?dryRun=All", manifest.body)

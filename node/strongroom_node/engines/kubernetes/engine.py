@@ -21,8 +21,11 @@ MESSAGE_CHARACTERS_MAX: Final = 1024
 
 THROTTLED_RETRIES_MAX: Final = 10
 """Maximum retries of a request that the API throttles with a 429, as in Kubernetes' Go client."""
-THROTTLED_SECONDS_MAX: Final = 5.0
-"""How long after a call's start its last retry may begin. A creation's four calls must fit into its intent's 60 s."""
+THROTTLED_RETRY_TIMEOUT_SECONDS: Final = 5.0
+"""How long a throttled call is retried.
+
+Issuing a token takes up to four calls. They must complete within 60 s, after which the unfinished lease is revoked.
+"""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -109,8 +112,8 @@ class KubernetesSecretsEngine(Engine):
                 config.kubernetes_host or self.find_pod_host(),
                 config.kubernetes_ca_cert,
                 config.service_account_jwt,
-                setting="service_account_jwt",
-                may_use_pod=not config.disable_local_ca_jwt and self.system.namespace.is_root,
+                token_field="service_account_jwt",
+                may_use_pod_credentials=not config.disable_local_ca_jwt and self.system.namespace.is_root,
             )
         except UpstreamFailed as error:
             raise BadRequest(*error.messages) from None
@@ -136,14 +139,14 @@ class KubernetesSecretsEngine(Engine):
                     client, method, path, None if body is None else msgspec.json.encode(body)
                 )
             except web.WebRequestFailed as error:
-                raise SystemUnreachable(f"{client.base}: {error}") from None
+                raise SystemUnreachable(f"{client.base_url}: {error}") from None
             return _decode_response(client, response)
 
 
 async def _send_with_retries(client: KubernetesClient, method: str, path: str, body: bytes | None) -> web.WebResponse:
     """Send a request, and repeat it after a 429 with `Retry-After`, which shows that it had no effect."""
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + THROTTLED_SECONDS_MAX
+    deadline = loop.time() + THROTTLED_RETRY_TIMEOUT_SECONDS
     for _ in range(THROTTLED_RETRIES_MAX):
         response = await client.send(method, path, body)
         delay = parse_retry_after(response.headers) if response.status == 429 else None
@@ -165,7 +168,7 @@ def _decode_response(client: KubernetesClient, response: web.WebResponse) -> dic
     is_from_api = isinstance(body, dict) and "kind" in body
     message = str(body.get("message", ""))[:MESSAGE_CHARACTERS_MAX] if is_from_api else ""
     if response.status >= 500 or response.status == 429:
-        raise SystemUnreachable(f"{client.base}: status {response.status} {message}".rstrip())
+        raise SystemUnreachable(f"{client.base_url}: status {response.status} {message}".rstrip())
     if response.status == 401:
         raise SystemRejected(f"the Kubernetes API rejected {client.bearer_source}; it may have expired")
     if not is_from_api:  # a 404 from a proxy or another server must not be mistaken for "already deleted"

@@ -19,7 +19,7 @@ from strongroom_node.sdk.fields import Duration, Field, KeyValue, Name, StringLi
 from strongroom_node.sdk.kubernetes.selector import SELECTOR_CHARACTERS_MAX, parse_selector
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 
 TOKEN_SECONDS_MIN: Final = 600
 """Minimum TTL of a token, which the Kubernetes API enforces."""
@@ -128,7 +128,7 @@ async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response 
     if any(0 < ttl < TOKEN_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
         warnings.append("Kubernetes requires a token TTL of at least 10 minutes; requests with a shorter TTL will fail")
     warning = "; ".join(filter(None, warnings))
-    return build_empty_response(warning) if warning else None
+    return build_warning_response(warning) if warning else None
 
 
 PATHS = ROLES.paths(

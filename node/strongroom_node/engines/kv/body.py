@@ -17,7 +17,7 @@ KEYS_MAX: Final = 10_000
 
 
 class _Document(msgspec.Struct):
-    """The one member of a KV v2 write that is kept verbatim."""
+    """The body of a KV v2 write, with `data` kept as raw JSON."""
 
     data: msgspec.Raw = msgspec.Raw()
 

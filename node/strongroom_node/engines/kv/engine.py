@@ -93,7 +93,7 @@ def require_write_path(request: Request) -> str:
 
 
 def secret_exists(engine: KVEngine, request: Request) -> bool:
-    """Return whether the secret exists, even if not yet upgraded. If so, a write is an update instead of a create."""
+    """Return whether the secret exists, in the v2 or v1 layout. If so, a write is an update instead of a create."""
     path: str = request.fields["path"]
     if not path or path.endswith("/"):
         return False

@@ -39,7 +39,7 @@ def emit_secret_change(
     engine.system.events.emit(tx, f"kv-v2/{operation}", metadata)
 
 
-def measure_event(engine: KVEngine, path: str) -> int:
+def estimate_event_bytes(engine: KVEngine, path: str) -> int:
     """Return an upper bound for the bytes that the event of one change adds to a transaction."""
     if not engine.system.events.is_enabled:
         return 0

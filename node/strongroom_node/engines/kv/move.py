@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
-from strongroom_node.engines.kv.events import measure_event
+from strongroom_node.engines.kv.events import estimate_event_bytes
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, store_secret
 from strongroom_storage.transaction import Transaction
@@ -40,15 +40,15 @@ class SecretMover:
         """Return whether only records move. Data is stored under the secret's ID, so a rename does not touch it."""
         return not self.is_copy and self.is_same_mount
 
-    def measure(self, name: str, target_name: str, secret: SecretMetadata, record_bytes: int) -> tuple[int, int]:
+    def estimate_size(self, name: str, target_name: str, secret: SecretMetadata, record_bytes: int) -> tuple[int, int]:
         """Return how many values `transfer` would copy, and an upper bound for the bytes it adds to a transaction."""
         prefix_bytes = len(self.source.view.prefix) + len(self.target.view.prefix)
         size = (
             record_bytes
             + _RECORD_GROWTH_BYTES
             + prefix_bytes
-            + measure_event(self.source, name)
-            + measure_event(self.target, target_name)
+            + estimate_event_bytes(self.source, name)
+            + estimate_event_bytes(self.target, target_name)
             + len((METADATA + name + METADATA + target_name).encode())
         )
         if self.is_rename:

@@ -20,7 +20,10 @@ VERSIONS_MAX: Final = 10_000
 AUTHORS_MAX: Final = 500
 """Maximum authors stored per secret. At up to 1,100 bytes each, they fit along with 10,000 versions of 40 bytes."""
 GAPS_MAX: Final = 100
-"""Maximum gaps stored per secret, at 22 bytes each. Undo cannot revert to a time before a dropped gap ended."""
+"""Maximum gaps (past periods of deletion) stored per secret, at 22 bytes each.
+
+Older gaps are dropped, and undo cannot revert to a time before a dropped gap ended.
+"""
 
 
 # These structs are encoded as arrays, without field names: add new fields last, with a default.
@@ -71,7 +74,7 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Gap(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A past period in which a version was deleted, or in which the secret was in the trash if `number` is 0."""
+    """A past period during which version `number` was deleted. If `number` is 0, the secret was in the trash."""
 
     number: int
     start: int
@@ -123,7 +126,7 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
         """Return whether any version is deleted and could be undeleted."""
         return any(0 < version.deletion_time <= now and not version.destroyed for version in self.versions)
 
-    def has_own_metadata(self) -> bool:
+    def has_explicit_metadata(self) -> bool:
         """Return whether the record has settings from a write to `metadata/`, or has no versions."""
         return bool(
             self.custom_metadata

@@ -48,7 +48,7 @@ def store_secret(
     `bodies` holds the number and JSON of each version whose data is not stored yet. `erased_keys` names the data to
     delete, from `build_data_key` or `list_data_keys`. Other data is not touched, so a rename moves only the record.
     A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
-    `operation` names the event of a write; "" emits none.
+    `operation` selects the type of the event to emit; "" emits no event.
     """
     sync_filter = (config or load_config(tx)).sync_filter
     if sync_filter:

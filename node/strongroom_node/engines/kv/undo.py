@@ -10,7 +10,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import Author
 from strongroom_node.engines.kv.data import add_and_trim_versions
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
-from strongroom_node.engines.kv.events import measure_event
+from strongroom_node.engines.kv.events import estimate_event_bytes
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_body, load_config, store_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, restore_secret
@@ -26,11 +26,11 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 _OVERHEAD_BYTES: Final = 200
-"""Upper bound for a storage key without the secret's name, and for a record's growth apart from its author."""
+"""Upper bound for the size of a storage key without the secret's name, and for a record's growth besides its author."""
 
 
 @dataclass(slots=True, repr=False)
-class ArchivedFolder:
+class SnapshotFolder:
     """Decrypted records from a snapshot, by mount-relative key, and the snapshot's time in microseconds."""
 
     time: int = 0
@@ -38,21 +38,21 @@ class ArchivedFolder:
     names: list[str] = field(default_factory=list)
 
 
-class SecretUndo(NamedTuple):
-    """The plan for a name, and the records that it is based on."""
+class PlannedUndo(NamedTuple):
+    """The undo plan for one secret, and the records that the plan is based on."""
 
     name: str
     plan: UndoPlan
     live: SecretMetadata | None
     trashed: TrashedSecret | None
-    archived: SecretMetadata | None
-    packed: bytes | None
+    snapshot_record: SecretMetadata | None
+    packed_live: bytes | None
     """The live record as stored."""
 
     @property
     def secret(self) -> SecretMetadata | None:
         """Return the record to which the plan's action applies."""
-        return self.live or (self.archived if self.trashed is None else self.trashed.secret)
+        return self.live or (self.snapshot_record if self.trashed is None else self.trashed.secret)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,67 +66,75 @@ class SecretUndoer:
     author: Author
     time: int | None
     trash_keys: Mapping[str, str]
-    archive: ArchivedFolder
+    snapshot: SnapshotFolder
 
-    def plan(self, reader: StorageView | Transaction, name: str) -> SecretUndo:
-        """Plan the undo of one name. Reads bypass the cache, so that a scan does not evict records in use."""
-        packed, archived_packed = reader.get(METADATA + name), self.archive.records.get(METADATA + name)
+    def plan(self, reader: StorageView | Transaction, name: str) -> PlannedUndo:
+        """Plan the undo of one secret. Reads bypass the cache, so that a scan does not evict records in use."""
+        packed, packed_snapshot_record = reader.get(METADATA + name), self.snapshot.records.get(METADATA + name)
         live = None if packed is None else record.decode_secret(packed)
-        archived = None if archived_packed is None else record.decode_secret(archived_packed)
+        snapshot_record = None if packed_snapshot_record is None else record.decode_secret(packed_snapshot_record)
         now = self.engine.now()
         if self.time is None:
-            return SecretUndo(name, plan_undo_to_snapshot(live, archived, now), live, None, archived, packed)
+            return PlannedUndo(
+                name, plan_undo_to_snapshot(live, snapshot_record, now), live, None, snapshot_record, packed
+            )
         entry = reader.get(self.trash_keys[name]) if name in self.trash_keys else None
         trashed = None if entry is None else decode_trashed(entry)
-        removed = None if trashed is None else trashed.secret
-        plan = plan_undo_to_time(live, removed, self.time, now, archived, self.archive.time)
-        return SecretUndo(name, plan, live, trashed, archived, packed)
+        trashed_record = None if trashed is None else trashed.secret
+        plan = plan_undo_to_time(live, trashed_record, self.time, now, snapshot_record, self.snapshot.time)
+        return PlannedUndo(name, plan, live, trashed, snapshot_record, packed)
 
-    def is_current(self, tx: Transaction, undo: SecretUndo) -> bool:
+    def is_current(self, tx: Transaction, undo: PlannedUndo) -> bool:
         """Return whether the records of a plan are unchanged, which is much cheaper than planning again."""
         is_trash_current = undo.trashed is None or tx.get(self.trash_keys[undo.name]) is not None
-        return is_trash_current and tx.get(METADATA + undo.name) == undo.packed
+        return is_trash_current and tx.get(METADATA + undo.name) == undo.packed_live
 
-    def measure(self, undo: SecretUndo) -> int:
+    def estimate_bytes(self, undo: PlannedUndo) -> int:
         """Return an upper bound for the bytes that `apply` adds to a transaction."""
-        plan, secret, archived = undo.plan, undo.secret, undo.archived
+        plan, secret, snapshot_record = undo.plan, undo.secret, undo.snapshot_record
         record_bytes = (
-            len(record.encode((undo.name, secret, self.author, archived and archived.custom_metadata)))
+            len(record.encode((undo.name, secret, self.author, snapshot_record and snapshot_record.custom_metadata)))
             + _OVERHEAD_BYTES
         )
-        record_bytes += measure_event(self.engine, undo.name)
+        record_bytes += estimate_event_bytes(self.engine, undo.name)
         size = record_bytes * (bool(plan.restore_source) + bool(plan.action) + plan.restores_metadata)
-        if archived is not None and plan.restore_source is RestoreSource.SNAPSHOT:
-            size += sum(len(self.archive.records[key]) + _OVERHEAD_BYTES for key in list_data_keys(archived))
+        if snapshot_record is not None and plan.restore_source is RestoreSource.SNAPSHOT:
+            size += sum(len(self.snapshot.records[key]) + _OVERHEAD_BYTES for key in list_data_keys(snapshot_record))
         if secret is not None and plan.action is VersionAction.ROLL_BACK:
-            key = build_data_key(archived if archived and plan.is_from_snapshot else secret, plan.version)
-            size += max(len(self.archive.records.get(key, b"")), self.engine.view.size_of(key)) + _OVERHEAD_BYTES
+            key = build_data_key(snapshot_record if snapshot_record and plan.is_from_snapshot else secret, plan.version)
+            size += max(len(self.snapshot.records.get(key, b"")), self.engine.view.size_of(key)) + _OVERHEAD_BYTES
         return size
 
-    def apply(self, tx: Transaction, undo: SecretUndo) -> None:
+    def apply(self, tx: Transaction, undo: PlannedUndo) -> None:
         """Perform the writes of a plan, whose records must be unchanged in this transaction; see `is_current`."""
-        name, plan, secret, trashed, archived, _ = undo
+        name, plan, secret, trashed, snapshot_record, _ = undo
         if trashed is not None and plan.restore_source is RestoreSource.TRASH:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
-        elif archived is not None and plan.restore_source is RestoreSource.SNAPSHOT:
+        elif snapshot_record is not None and plan.restore_source is RestoreSource.SNAPSHOT:
             # The old ID may still be in use, by the trash or by a secret that was moved.
-            secret = msgspec.structs.replace(archived, id=generate_secret_id(), arrived_at=self.engine.now())
-            bodies = [(n, self.archive.records[build_data_key(archived, n)]) for n in archived.list_stored_versions()]
+            secret = msgspec.structs.replace(snapshot_record, id=generate_secret_id(), arrived_at=self.engine.now())
+            bodies = [
+                (n, self.snapshot.records[build_data_key(snapshot_record, n)])
+                for n in snapshot_record.list_stored_versions()
+            ]
             store_secret(self.engine, tx, name, secret, bodies=bodies)
         if secret is None:
             return
         if plan.action:
             secret = self._apply_action(tx, undo, secret)
-        if archived is not None and plan.restores_metadata:
-            secret = msgspec.structs.replace(secret, custom_metadata=archived.custom_metadata)
+        if snapshot_record is not None and plan.restores_metadata:
+            secret = msgspec.structs.replace(secret, custom_metadata=snapshot_record.custom_metadata)
             store_secret(self.engine, tx, name, secret, operation="metadata-write")
 
-    def _apply_action(self, tx: Transaction, undo: SecretUndo, secret: SecretMetadata) -> SecretMetadata:
-        name, plan, archived = undo.name, undo.plan, undo.archived
+    def _apply_action(self, tx: Transaction, undo: PlannedUndo, secret: SecretMetadata) -> SecretMetadata:
+        name, plan, snapshot_record = undo.name, undo.plan, undo.snapshot_record
         config, number, now = load_config(tx), plan.version, self.engine.now()
         if plan.action is VersionAction.ROLL_BACK:
-            if archived is not None and plan.is_from_snapshot:
-                body, origin = self.archive.records[build_data_key(archived, number)], get_origin(archived, number)
+            if snapshot_record is not None and plan.is_from_snapshot:
+                body, origin = (
+                    self.snapshot.records[build_data_key(snapshot_record, number)],
+                    get_origin(snapshot_record, number),
+                )
             else:
                 body, origin = load_body(tx, name, secret, number), get_origin(secret, number)
             return add_and_trim_versions(self.engine, tx, name, config, secret, body, self.author, origin)

@@ -1,7 +1,8 @@
 """Decide which writes return a KV v2 secret to a past state. No I/O; times are microseconds since the epoch.
 
-Values are never compared: an empty plan would confirm a guess to a caller who can only write.
-Two versions count as equal if one is the origin of the other, or both have the same origin.
+Secret values are never compared. Otherwise a caller with only write access could write a guess, and learn from an empty
+plan that it is correct. Instead, two versions count as equal if they have the same origin: the version that first had
+their data.
 """
 
 from enum import StrEnum
@@ -72,12 +73,12 @@ def existed_at(secret: SecretMetadata, time: int) -> bool:
 def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
     """Return what a read of the secret's latest version returned at a time."""
     newer_count = next(
-        (newer_count for newer_count, candidate in enumerate(reversed(secret.versions)) if candidate.created <= time),
+        (index for index, candidate in enumerate(reversed(secret.versions)) if candidate.created <= time),
         len(secret.versions),
     )
     later_times = [version.created for version in secret.versions[len(secret.versions) - newer_count :]]
     if any(earlier > later for earlier, later in pairwise([*later_times, now])):
-        return PastState(problem=UndoProblem.OUT_OF_ORDER)  # the clock stepped back, and may have passed the time again
+        return PastState(problem=UndoProblem.OUT_OF_ORDER)  # the clock stepped back, so `time` may be ambiguous
     if not existed_at(secret, time):
         return PastState()
     if time < secret.gaps_known_from:
@@ -101,42 +102,52 @@ def plan_undo_to_time(
     trashed: SecretMetadata | None,
     time: int,
     now: int,
-    archived: SecretMetadata | None = None,
-    archive_time: int = 0,
+    snapshot_record: SecretMetadata | None = None,
+    snapshot_time: int = 0,
 ) -> UndoPlan:
     """Plan the writes that revert a path to its state at `time`.
 
     `trashed`, if set, is the secret that was at the path at `time` and is now in the trash.
-    `archived` is the path's record in a snapshot taken at `archive_time`. The snapshot is only a fallback.
+    `snapshot_record` is the path's record in a snapshot taken at `snapshot_time`. The snapshot is only a fallback.
     """
     if live is not None and trashed is not None:
         return UndoPlan(problem=UndoProblem.PATH_REUSED)
     secret, restore_source = (live, RestoreSource.NONE) if trashed is None else (trashed, RestoreSource.TRASH)
     if secret is None:
-        if archived is None or not existed_at(archived, time):
+        if snapshot_record is None or not existed_at(snapshot_record, time):
             return NO_CHANGE
-        secret, restore_source, archived = archived, RestoreSource.SNAPSHOT, None
+        secret, restore_source, snapshot_record = snapshot_record, RestoreSource.SNAPSHOT, None
     past = find_past_state(secret, time, now)
     plan = _plan_action(secret, secret, past, now)
-    if archived is not None and (plan.problem or not _is_created_at_or_before(secret, time)):
-        archived_past = find_past_state(archived, time, now)
-        if _can_snapshot_supply_state(secret, past, archived, archived_past, is_recent=archive_time >= time):
-            plan = _plan_action(secret, archived, archived_past, now)
+    if snapshot_record is not None and (plan.problem or not _is_created_at_or_before(secret, time)):
+        snapshot_state = find_past_state(snapshot_record, time, now)
+        if _can_snapshot_supply_state(
+            secret, past, snapshot_record, snapshot_state, snapshot_covers_time=snapshot_time >= time
+        ):
+            plan = _plan_action(secret, snapshot_record, snapshot_state, now)
     return plan if plan.problem else plan._replace(restore_source=restore_source)
 
 
-def plan_undo_to_snapshot(live: SecretMetadata | None, archived: SecretMetadata | None, now: int) -> UndoPlan:
+def plan_undo_to_snapshot(live: SecretMetadata | None, snapshot_record: SecretMetadata | None, now: int) -> UndoPlan:
     """Plan the writes that revert a path to its latest state in a snapshot."""
     if live is None:
-        return NO_CHANGE if archived is None else UndoPlan(restore_source=RestoreSource.SNAPSHOT)
-    if archived is None:
+        return NO_CHANGE if snapshot_record is None else UndoPlan(restore_source=RestoreSource.SNAPSHOT)
+    if snapshot_record is None:
         return _plan_action(live, live, PastState(), now)
-    plan = _plan_action(live, archived, PastState(archived.current_version if _is_readable(archived, now) else 0), now)
-    return plan._replace(restores_metadata=live.custom_metadata != archived.custom_metadata)
+    plan = _plan_action(
+        live,
+        snapshot_record,
+        PastState(snapshot_record.current_version if _is_readable(snapshot_record, now) else 0),
+        now,
+    )
+    return plan._replace(restores_metadata=live.custom_metadata != snapshot_record.custom_metadata)
 
 
 def _plan_action(secret: SecretMetadata, source_record: SecretMetadata, past: PastState, now: int) -> UndoPlan:
-    """Plan the action that reverts `secret` to `past`, a state of `source_record`: `secret` or a snapshot's record."""
+    """Plan the action that reverts `secret` to the state `past`.
+
+    `past` refers to a version of `source_record`, which is either `secret` itself or its record in a snapshot.
+    """
     is_readable = _is_readable(secret, now)
     if (
         past.version
@@ -157,18 +168,28 @@ def _plan_action(secret: SecretMetadata, source_record: SecretMetadata, past: Pa
 
 
 def _can_snapshot_supply_state(
-    secret: SecretMetadata, past: PastState, archived: SecretMetadata, archived_past: PastState, *, is_recent: bool
+    secret: SecretMetadata,
+    past: PastState,
+    snapshot_record: SecretMetadata,
+    snapshot_state: PastState,
+    *,
+    snapshot_covers_time: bool,
 ) -> bool:
-    """Return whether a snapshot has the state that a record lacks. An older snapshot may have missed a version."""
-    if archived_past.problem or past.problem is UndoProblem.OUT_OF_ORDER:
+    """Return whether a snapshot has the past state that the secret's own record lacks.
+
+    A snapshot from before the target time may lack a version that was written in between.
+    """
+    if snapshot_state.problem or past.problem is UndoProblem.OUT_OF_ORDER:
         return False
-    if past.problem is None:  # the secret is newer than the time, and the snapshot may have its predecessor
-        return bool(archived_past.version)
-    if archived.created != secret.created:
+    if past.problem is None:  # created after the target time; the snapshot may have an earlier secret at this path
+        return bool(snapshot_state.version)
+    if snapshot_record.created != secret.created:
         return False
     if past.problem is UndoProblem.DESTROYED:
-        return archived_past.version == past.version
-    return is_recent or (past.problem is UndoProblem.TRIMMED and archived.current_version + 1 >= secret.first_version)
+        return snapshot_state.version == past.version
+    return snapshot_covers_time or (
+        past.problem is UndoProblem.TRIMMED and snapshot_record.current_version + 1 >= secret.first_version
+    )
 
 
 def _is_created_at_or_before(secret: SecretMetadata, time: int) -> bool:

@@ -63,7 +63,7 @@ async def finish_upgrade(engine: KVEngine, timeout_seconds: float = REQUEST_SECO
 def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
     """Upgrade the next batch of secrets in one transaction, and return their number."""
     paths, now = tx.walk(UNVERSIONED, limit=BATCH_SECRETS_MAX), engine.now()
-    upgraded_count = size = 0
+    upgraded_count = batch_bytes = 0
     for path in paths:
         body = tx.get(UNVERSIONED + path)
         tx.delete(UNVERSIONED + path)
@@ -74,7 +74,7 @@ def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
             new_secret(now), current_version=1, oldest_version=1, versions=(SecretVersion(now),)
         )
         store_secret(engine, tx, path, secret, bodies=((1, body),), operation="")
-        size += len(body)
-        if size > BATCH_BYTES_MAX:
+        batch_bytes += len(body)
+        if batch_bytes > BATCH_BYTES_MAX:
             break
     return upgraded_count

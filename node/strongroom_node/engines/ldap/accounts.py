@@ -4,14 +4,14 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_node.engines.ldap.engine import ChangeRejected, LDAPSecretsEngine, is_bind_accepted
+from strongroom_node.engines.ldap.engine import LDAPRequestRejected, LDAPSecretsEngine, is_bind_accepted
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Scope, Search
 from strongroom_node.sdk.ldap.entries import NO_ATTRIBUTES, find_domain_accounts, normalize_dn
 from strongroom_node.sdk.ldap.passwords import change_password
 from strongroom_node.sdk.ldap.results import ResultCode
-from strongroom_node.sdk.ldap.settings import ALIASES
+from strongroom_node.sdk.ldap.settings import DEREF_ALIASES_VALUES
 from strongroom_node.sdk.rotation.passwords import PasswordRejected, Passwords, RotationRejected, rotate
 
 ACCOUNT_NAME_CHARACTERS_MAX: Final = 512
@@ -37,17 +37,17 @@ async def search_entries(engine: LDAPSecretsEngine, base: str, attribute: str = 
     """Return the DN of `base` if it exists or, with `attribute`, the DNs of up to two matching entries below it."""
     search = Search(base, _ANY_ENTRY, NO_ATTRIBUTES, Scope.BASE)
     if attribute:
-        aliases = ALIASES[engine.get_config().settings.dereference_aliases]
-        encoded = filters.encode(f"({attribute}={filters.escape(value)})")
-        search = Search(base, encoded, NO_ATTRIBUTES, aliases=aliases, entries_max=2)
+        aliases = DEREF_ALIASES_VALUES[engine.get_config().settings.dereference_aliases]
+        search_filter = filters.encode(f"({attribute}={filters.escape(value)})")
+        search = Search(base, search_filter, NO_ATTRIBUTES, aliases=aliases, entries_max=2)
     try:
         return [entry.dn for entry in await engine.call("search", lambda connection: connection.search(search))]
     except DirectoryErrorResult as error:
         if error.code == ResultCode.SIZE_LIMIT_EXCEEDED:
-            return [base, base]
+            return [base, base]  # placeholders: callers only need to know that several entries match
         if error.code == ResultCode.NO_SUCH_OBJECT:
             return []
-        raise ChangeRejected(f'search "{base}"', error) from None
+        raise LDAPRequestRejected(f'search "{base}"', error) from None
 
 
 async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
@@ -60,7 +60,7 @@ async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
     try:
         account_dns = await engine.call("search", lambda connection: find_domain_accounts(connection, name))
     except DirectoryErrorResult as error:
-        raise ChangeRejected(f'search for "{name}"', error) from None
+        raise LDAPRequestRejected(f'search for "{name}"', error) from None
     if account_dns is not None:
         return _require_one_dn(account_dns, f'that binds as "{name}"')
     if "\\" in name:
@@ -75,7 +75,7 @@ async def find_managed_account(engine: LDAPSecretsEngine, username: str, dn: str
     try:
         root_dn = await find_by_bind_name(engine, config.bind_name)  # a DN has many spellings, such as `\,` and `\2C`
     except BadRequest:
-        root_dn = config.bind_name  # the bind account has no entry that it can find
+        root_dn = config.bind_name  # the search did not find the bind account's own entry
     if normalize_dn(dn) == normalize_dn(root_dn):
         raise BadRequest(f'"{username}" is the bind account of this mount: use rotate-root to rotate its password')
     return dn
@@ -137,11 +137,11 @@ class AccountRotation:
                 await self._change_password(self.make_password())
                 self.is_resumed = False  # whatever an earlier attempt set has been replaced
             await self._change_password(password)
-        except ChangeRejected as error:
+        except LDAPRequestRejected as error:
             if self.is_resumed and error.result.code in _ACCESS_ERRORS:
                 raise  # the earlier attempt may have set the password, so it stays pending
             # A password history rejects the password that the earlier attempt has set.
-            if not (self.is_resumed and await self._is_accepted(password)):
+            if not (self.is_resumed and await self._is_password_accepted(password)):
                 if self.is_resumed and self.is_root:  # the password may be set but not replicated yet
                     await self.engine.store_fallback_password(password)
                 self.rejection_reason = error.messages[0]
@@ -152,7 +152,7 @@ class AccountRotation:
         """Verify the bind account's new password."""
         if not self.was_set:
             raise PasswordRejected  # makes the rotation set the password again
-        if self.is_root and not await self._is_accepted(password):
+        if self.is_root and not await self._is_password_accepted(password):
             self.rejection_reason = (
                 f"the password of {username} was changed, but a bind with the new password failed; "
                 "both the old and the new password are stored until a retry succeeds"
@@ -169,11 +169,11 @@ class AccountRotation:
             )
 
         try:
-            await self.engine.call("rotate", change, is_change=True)
+            await self.engine.call("rotate", change, is_write=True)
         except DirectoryErrorResult as error:
-            raise ChangeRejected(f'set the password of "{self.dn}"', error, password) from None
+            raise LDAPRequestRejected(f'set the password of "{self.dn}"', error, password) from None
 
-    async def _is_accepted(self, password: str) -> bool:
+    async def _is_password_accepted(self, password: str) -> bool:
         config = self.engine.get_config()
         with self.engine.system.connection().track_call("login"):
             return await is_bind_accepted(config, config.bind_name if self.is_root else self.dn, password)

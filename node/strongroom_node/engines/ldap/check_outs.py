@@ -75,21 +75,21 @@ async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: b
         if username not in accounts:
             raise BadRequest(f'"{username}" is not an account of this set')
     is_any_caller_allowed = is_forced or library_set.disable_check_in_enforcement
-    checked_in: dict[str, CheckOut] = {}
+    to_check_in: dict[str, CheckOut] = {}
     for username in names or accounts:
         check_out = accounts[username].check_out
         if check_out is not None and (is_any_caller_allowed or _is_borrower(request, check_out)):
-            checked_in[username] = check_out
+            to_check_in[username] = check_out
         elif check_out is not None and names:
             raise BadRequest(f"\"{username}\" can't be checked in because it wasn't checked out by the caller")
-    if len(checked_in) > 1 and not names:
+    if len(to_check_in) > 1 and not names:
         raise BadRequest(
             'when multiple service accounts are checked out, the "service_account_names" to check in must be provided'
         )
-    for username, check_out in checked_in.items():
+    for username, check_out in to_check_in.items():
         engine.system.connection().require()
         await rotate_account(engine, hash_name(username), check_out_id=check_out.id)
-    return Response(data={"check_ins": list(checked_in)})
+    return Response(data={"check_ins": list(to_check_in)})
 
 
 async def _read_status(engine: LDAPSecretsEngine, request: Request) -> Response | None:

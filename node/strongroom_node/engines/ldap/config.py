@@ -24,7 +24,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
@@ -127,19 +127,19 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
     if config.password_policy and request.get("length"):
         raise BadRequest("cannot set both 'password_policy' and 'length'")
     RotationTimes(config.rotation_period, config.rotation_schedule, config.rotation_window).validate(now)
-    updated = settings.parse_settings(request, config.settings, _SETTINGS_FIELDS)
-    if not updated.userattr or (before is None and not request.has("userattr")):
-        updated = replace(updated, userattr=USER_ATTRIBUTES[config.schema])
-    if not _ATTRIBUTE.fullmatch(updated.userattr):
+    new_settings = settings.parse_settings(request, config.settings, _SETTINGS_FIELDS)
+    if not new_settings.userattr or (before is None and not request.has("userattr")):
+        new_settings = replace(new_settings, userattr=USER_ATTRIBUTES[config.schema])
+    if not _ATTRIBUTE.fullmatch(new_settings.userattr):
         raise BadRequest("userattr must be the name of an attribute, such as cn")
-    if not updated.binddn or not (updated.bindpass or config.passwords.given.password):
+    if not new_settings.binddn or not (new_settings.bindpass or config.passwords.given.password):
         raise BadRequest("binddn and bindpass are required")
-    config = replace(config, settings=replace(updated, bindpass=""))
+    config = replace(config, settings=replace(new_settings, bindpass=""))
     has_new_server = before is not None and not config.servers <= before.servers
-    if has_new_server and not updated.bindpass:
+    if has_new_server and not new_settings.bindpass:
         raise BadRequest(_NEW_SERVER_MESSAGE)
-    if has_new_server or (updated.bindpass and updated.bindpass != config.passwords.given.password):
-        passwords = Passwords(given=Account(username=updated.binddn, password=updated.bindpass))
+    if has_new_server or (new_settings.bindpass and new_settings.bindpass != config.passwords.given.password):
+        passwords = Passwords(given=Account(username=new_settings.binddn, password=new_settings.bindpass))
         return replace(
             config, passwords=passwords, fallback_password="" if has_new_server else config.fallback_password
         )
@@ -175,10 +175,10 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
 
 
 async def _check_password_for_new_server(before: Config, config: Config) -> None:
-    """Raise BadRequest unless the written password can replace the rotated one, which is never sent to new servers."""
+    """Raise BadRequest unless `bindpass` can replace the rotated password, which is never sent to new servers."""
     written_password = config.passwords.given.password
     if not await is_bind_accepted(config, config.bind_name, written_password):
-        raise BadRequest(  # a hostile server would reject it to obtain the rotated one
+        raise BadRequest(  # a hostile server could reject bindpass to obtain the rotated password
             "the directory rejected the provided bindpass, and the rotated password is never sent to a different "
             "server: set a new password in the directory and provide it together with url"
         )
@@ -204,12 +204,12 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
                 raise Unavailable("the configuration was modified concurrently")
             CONFIG.put(tx, "", before, config)
             if before is None or (before.passwords, before.rotation_times) != (config.passwords, config.rotation_times):
-                next_rotation = config.rotation_times.compute_after_step(config.passwords, now)
+                next_rotation = config.rotation_times.compute_due_time_after_step(config.passwords, now)
                 engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, next_rotation)
         await tx.commit()
     await engine.system.retry_removals()
     warning = "; ".join(filter(None, (warning, check_password_policy(engine.system, config.password_policy))))
-    return build_empty_response(warning) if warning else None
+    return build_warning_response(warning) if warning else None
 
 
 async def _delete(engine: LDAPSecretsEngine, _request: Request) -> Response | None:

@@ -4,10 +4,10 @@ from functools import partial
 from typing import Final
 
 from strongroom_node.engines.ldap.accounts import search_entries
-from strongroom_node.engines.ldap.engine import RESPONSE_SECONDS_MAX, ChangeRejected, LDAPSecretsEngine
+from strongroom_node.engines.ldap.engine import RESPONSE_SECONDS_MAX, LDAPRequestRejected, LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES
 from strongroom_node.engines.ldap.revocation import apply_record, list_tracked_dns, read_entry_ids, undo_creation
-from strongroom_node.engines.ldap.templates import build_values, generate_username, plan_account
+from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
@@ -24,7 +24,7 @@ IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_SECONDS_MAX + 5.0
 """How long revocation waits for a change that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""Delay before revocation runs a second time, because a directory cannot time out a request that a node sends late."""
+"""Delay before revocation runs again: a delayed LDAP request may create the account after the first revocation."""
 
 
 async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Response | None:
@@ -40,7 +40,7 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
-    values = build_values(username, password, name, display_name, (now, intent.expire_time))
+    values = build_template_values(username, password, name, display_name, (now, intent.expire_time))
     plan = await engine.system.run_blocking(plan_account, role, values)
     added_dns = [record.dn for record in plan.creation.records if isinstance(record, AddRecord)]
     for dn in added_dns:
@@ -48,21 +48,25 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
             raise BadRequest(f'entry "{dn}" already exists; add (random 10) or (uuid) to username_template')
     reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, added_dns))))
     tracked_dns = list_tracked_dns([*plan.deletion.records, *plan.rollback.records])
-    ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])
+    entry_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])
     # An interrupted creation may be partial or complete. The lease holds rendered LDIF, so it outlives its role.
     secret.internal = {
         "name": name,
         "ldif": [plan.rollback.text, plan.deletion.text],
-        "ids": ids,
+        "ids": entry_ids,
         **reservation.encode(),
     }
-    undo = partial(undo_creation, engine, plan.rollback.records or plan.deletion.records, reservation, ids, password)
+    undo = partial(
+        undo_creation, engine, plan.rollback.records or plan.deletion.records, reservation, entry_ids, password
+    )
     on_begin = partial(reservation.acquire, engine)
     async with Creation(intent, undo=undo, on_begin=on_begin, on_drop=reservation.release) as creation:
         for record in plan.creation.records:
             await creation.send(partial(_apply_creation_record, engine, record, reservation, password))
-        new_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) in reservation.names])
-    secret.internal.update(ldif=[plan.deletion.text], ids=ids | new_ids)
+        new_entry_ids = await read_entry_ids(
+            engine, [dn for dn in tracked_dns if normalize_dn(dn) in reservation.names]
+        )
+    secret.internal.update(ldif=[plan.deletion.text], ids=entry_ids | new_entry_ids)
     record_dns = [record.dn for record in plan.creation.records]
     return await intent.settle({"username": username, "password": password, "distinguished_names": record_dns})
 
@@ -72,7 +76,7 @@ async def _apply_creation_record(
 ) -> None:
     try:
         await apply_record(engine, "make", record, password)
-    except ChangeRejected as error:
+    except LDAPRequestRejected as error:
         if isinstance(record, AddRecord) and error.result.code == ResultCode.ENTRY_ALREADY_EXISTS:
             await reservation.release_name(engine, normalize_dn(record.dn))
         raise
@@ -80,8 +84,8 @@ async def _apply_creation_record(
 
 async def _revoke_lease(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     records = [record for text in request.secret_data["ldif"] for record in parse_ldif(text)]
-    ids = {dn: EntryID(*entry_id) for dn, entry_id in request.secret_data.get("ids", {}).items()}
-    await undo_creation(engine, records, Reservation.decode(request.secret_data), ids)
+    entry_ids = {dn: EntryID(*entry_id) for dn, entry_id in request.secret_data.get("ids", {}).items()}
+    await undo_creation(engine, records, Reservation.decode(request.secret_data), entry_ids)
     return None
 
 

@@ -27,7 +27,7 @@ PASSWORD_ATTEMPTS_MAX: Final = 20
 """Maximum number of attempts to generate, from a password policy, a password that is valid in LDIF."""
 
 
-class ChangeRejected(BadRequest):
+class LDAPRequestRejected(BadRequest):
     """The directory returned an error result, so the request had no effect."""
 
     def __init__(self, action: str, result: DirectoryErrorResult, secret: str = "") -> None:
@@ -42,7 +42,7 @@ class LDAPSecretsEngine(Engine):
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)
         self._directory: Directory | None = None
-        self._slots = asyncio.Semaphore(IDLE_MAX)
+        self._connection_semaphore = asyncio.Semaphore(IDLE_MAX)
         self._is_closed = False
 
     def get_config(self) -> Config:
@@ -53,7 +53,7 @@ class LDAPSecretsEngine(Engine):
         return config
 
     def generate_password(self) -> str:
-        """Generate a password that is literal in LDIF: printable, without a space at either end. Raises BadRequest."""
+        """Generate a password that needs no encoding in LDIF: printable, no space at either end. Raises BadRequest."""
         config = self.get_config()
         if not config.password_policy:
             return random_base62(config.length or PASSWORD_CHARACTERS)
@@ -66,8 +66,8 @@ class LDAPSecretsEngine(Engine):
             'with ":" or "<", or have leading or trailing spaces'
         )
 
-    async def call(self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
-        """Run `work` as the bind account. `operation` labels the metrics. Unless `is_change`, `work` may run twice.
+    async def call(self, operation: str, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
+        """Run `work` as the bind account. `operation` labels the metrics. Unless `is_write`, `work` may run twice.
 
         Raises SystemUnreachable, SystemRejected if the bind fails, and DirectoryErrorResult.
         """
@@ -77,17 +77,17 @@ class LDAPSecretsEngine(Engine):
             return await work(connection)
 
         health = self.system.connection()
-        is_queued = self._slots.locked()
+        is_queued = self._connection_semaphore.locked()
         with health.track_waiting():
-            await self._slots.acquire()
+            await self._connection_semaphore.acquire()
         try:
             if is_queued:
-                health.require()  # do not repeat the timeouts of the calls ahead
+                health.require()  # fail fast if an earlier call in the queue found the directory unreachable
             config = self.get_config()
             with health.track_call(operation):
-                return await _run(self._get_directory(config), bind_and_work, is_change=is_change)
+                return await _run_on_directory(self._get_directory(config), bind_and_work, is_write=is_write)
         finally:
-            self._slots.release()
+            self._connection_semaphore.release()
             if self._is_closed:
                 await self.close()
 
@@ -145,7 +145,7 @@ async def is_bind_accepted(config: Config, name: str, *passwords: str) -> bool:
     """Return whether one of the passwords binds. `config` need not be stored. Raises SystemUnreachable."""
     directory = Directory(_limit_timeouts(config.settings))
     try:
-        await _run(directory, lambda connection: _bind(connection, name, passwords), is_change=False)
+        await _run_on_directory(directory, lambda connection: _bind(connection, name, passwords), is_write=False)
     except SystemRejected:
         return False
     finally:
@@ -165,9 +165,9 @@ def _is_outage(error: DirectoryFailed) -> bool:
     return not isinstance(error, DirectoryErrorResult) or error.code in {ResultCode.BUSY, ResultCode.UNAVAILABLE}
 
 
-async def _run(directory: Directory, work: Callable[[Connection], Awaitable[T]], *, is_change: bool) -> T:
+async def _run_on_directory(directory: Directory, work: Callable[[Connection], Awaitable[T]], *, is_write: bool) -> T:
     try:
-        return await directory.run(work, is_change=is_change)
+        return await directory.run(work, is_write=is_write)
     except DirectoryFailed as error:
         if not _is_outage(error):
             raise

@@ -39,7 +39,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     fallback_password: str = ""
     """A second candidate for the bind account's password, after a write or an interrupted rotation.
 
-    Active Directory accepts the previous password for an hour, so a bind does not show which of the two will last.
+    Active Directory accepts the previous password for an hour, so a bind does not show which of the two stays valid.
     """
 
     def __repr__(self) -> str:
@@ -161,7 +161,7 @@ class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     @property
     def rotation_times(self) -> RotationTimes:
-        """Return a rotation period until the first password is set. Afterwards, only a check-in starts a rotation."""
+        """Return a retry interval while the first password is unset. Afterwards, only a check-in starts a rotation."""
         return RotationTimes(0.0 if self.passwords.changed_at else RESUME_DELAY_SECONDS)
 
     def with_rotation_step(self, passwords: Passwords) -> Self:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from strongroom_node.engines.ldap.engine import ChangeRejected, LDAPSecretsEngine
+from strongroom_node.engines.ldap.engine import LDAPRequestRejected, LDAPSecretsEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import (
@@ -43,7 +43,7 @@ EntryIDs = Mapping[str, EntryID]
 
 
 async def apply_record(engine: LDAPSecretsEngine, operation: str, record: ChangeRecord, password: str) -> None:
-    """Send one record to the directory. Raises ChangeRejected."""
+    """Send one record to the directory. Raises LDAPRequestRejected."""
 
     async def send(connection: Connection) -> None:
         if isinstance(record, AddRecord):
@@ -54,9 +54,9 @@ async def apply_record(engine: LDAPSecretsEngine, operation: str, record: Change
             await connection.delete(record.dn)
 
     try:
-        await engine.call(operation, send, is_change=operation == "make")
+        await engine.call(operation, send, is_write=operation == "make")
     except DirectoryErrorResult as error:
-        raise ChangeRejected(f'{_VERBS[type(record)]} "{record.dn}"', error, password) from None
+        raise LDAPRequestRejected(f'{_VERBS[type(record)]} "{record.dn}"', error, password) from None
 
 
 def list_tracked_dns(records: Sequence[ChangeRecord]) -> list[str]:
@@ -67,7 +67,7 @@ def list_tracked_dns(records: Sequence[ChangeRecord]) -> list[str]:
 
 
 async def read_entry_ids(engine: LDAPSecretsEngine, entry_dns: Sequence[str]) -> dict[str, EntryID]:
-    """Return the IDs of those entries that exist and have a readable ID. Raises ChangeRejected."""
+    """Return the IDs of those entries that exist and have a readable ID. Raises LDAPRequestRejected."""
 
     async def read(connection: Connection) -> dict[str, EntryID]:
         return {normalize_dn(dn): entry_id for dn in entry_dns if (entry_id := await read_entry_id(connection, dn))}
@@ -75,43 +75,45 @@ async def read_entry_ids(engine: LDAPSecretsEngine, entry_dns: Sequence[str]) ->
     try:
         return await engine.call("search", read) if entry_dns else {}
     except DirectoryErrorResult as error:
-        raise ChangeRejected("read the ID of an entry", error) from None
+        raise LDAPRequestRejected("read the ID of an entry", error) from None
 
 
 async def undo_creation(
     engine: LDAPSecretsEngine,
     records: Sequence[ChangeRecord],
     reservation: Reservation,
-    ids: EntryIDs,
+    entry_ids: EntryIDs,
     password: str = "",
 ) -> None:
-    """Apply every record of a deletion or rollback, continuing after rejections. Raises BadRequest with all of them."""
-    foreign_dns = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
+    """Apply every record of a deletion or rollback, even after errors. Raises BadRequest that lists all errors."""
+    unreserved_dns = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
     errors: list[str] = []
     for record in records:
-        if foreign_dns.isdisjoint(_list_mentioned_dns(record)):
+        if unreserved_dns.isdisjoint(_list_mentioned_dns(record)):
             try:
-                await _apply_at_current_dns(engine, record, ids, password)
+                await _apply_at_current_dns(engine, record, entry_ids, password)
             except BadRequest as error:
                 errors += error.messages
     if errors:
         raise BadRequest("; ".join(errors))
 
 
-async def _apply_at_current_dns(engine: LDAPSecretsEngine, record: ChangeRecord, ids: EntryIDs, password: str) -> None:
+async def _apply_at_current_dns(
+    engine: LDAPSecretsEngine, record: ChangeRecord, entry_ids: EntryIDs, password: str
+) -> None:
     if isinstance(record, AddRecord):
         await _apply_idempotently(engine, record, password)
         return
     entry_dns = [record.dn, *_list_deleted_values(record)]
-    new_dns = await _find_moves(engine, entry_dns, ids)
+    new_dns = await _find_moves(engine, entry_dns, entry_ids)
     is_applied = await _apply_idempotently(engine, _follow_moves(record, new_dns), password)
-    if not is_applied and not (await _find_moves(engine, entry_dns, ids)).items() <= new_dns.items():
+    if not is_applied and not (await _find_moves(engine, entry_dns, entry_ids)).items() <= new_dns.items():
         raise BadRequest(f'"{record.dn}" or one of its members was moved during the revocation')
 
 
-async def _find_moves(engine: LDAPSecretsEngine, entry_dns: Iterable[str], ids: EntryIDs) -> dict[str, str]:
-    """Return the new DNs of those entries that were moved or renamed, by their old DNs. Raises ChangeRejected."""
-    tracked_ids = {dn: ids[normalize_dn(dn)] for dn in entry_dns if normalize_dn(dn) in ids}
+async def _find_moves(engine: LDAPSecretsEngine, entry_dns: Iterable[str], entry_ids: EntryIDs) -> dict[str, str]:
+    """Return the new DNs of those entries that were moved or renamed, by their old DNs. Raises LDAPRequestRejected."""
+    tracked_ids = {dn: entry_ids[normalize_dn(dn)] for dn in entry_dns if normalize_dn(dn) in entry_ids}
 
     async def find(connection: Connection) -> dict[str, str]:
         return {dn: new_dn for dn in tracked_ids if (new_dn := await find_moved_entry(connection, dn, tracked_ids[dn]))}
@@ -119,7 +121,7 @@ async def _find_moves(engine: LDAPSecretsEngine, entry_dns: Iterable[str], ids: 
     try:
         return await engine.call("search", find) if tracked_ids else {}
     except DirectoryErrorResult as error:
-        raise ChangeRejected(f'search for the current DN of "{next(iter(tracked_ids))}"', error) from None
+        raise LDAPRequestRejected(f'search for the current DN of "{next(iter(tracked_ids))}"', error) from None
 
 
 def _follow_moves(record: ModifyRecord | DeleteRecord, new_dns: Mapping[str, str]) -> ChangeRecord:
@@ -160,7 +162,7 @@ async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, p
     """Apply a record, ignoring the parts that are already in effect. Return False if there were such parts."""
     try:
         await apply_record(engine, "remove", record, password)
-    except ChangeRejected as error:
+    except LDAPRequestRejected as error:
         code = error.result.code
         # Active Directory is "unwilling" to remove a member that is not in the group.
         is_unwilling_to_perform = code == ResultCode.UNWILLING_TO_PERFORM

@@ -6,7 +6,12 @@ import msgspec
 
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES, Role, with_nested_listing
-from strongroom_node.engines.ldap.templates import LDIF_CHARACTERS_MAX, build_values, generate_username, plan_account
+from strongroom_node.engines.ldap.templates import (
+    LDIF_CHARACTERS_MAX,
+    build_template_values,
+    generate_username,
+    plan_account,
+)
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Name, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
@@ -51,7 +56,9 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     name, now = ROLES.key(request), engine.system.now()
     role = _update_role(ROLES.find(engine, request), request)
     username = generate_username(role, name, "token", now)
-    await engine.system.run_blocking(plan_account, role, build_values(username, "password", name, "token", (now, now)))
+    await engine.system.run_blocking(
+        plan_account, role, build_template_values(username, "password", name, "token", (now, now))
+    )
     await ROLES.change(engine, request, _update_role)
     return None
 

@@ -19,7 +19,7 @@ from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import (
     RotationScheduler,
     describe_rotation,
@@ -56,7 +56,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
         skips_rotation = request.get("skip_import_rotation", engine.get_config().skip_static_role_import_rotation)
         await _create(engine, name, role, skips_rotation=skips_rotation)
     elif request.get("skip_import_rotation"):
-        return build_empty_response("skip_import_rotation has no effect on updates")
+        return build_warning_response("skip_import_rotation has no effect on updates")
     return None
 
 
@@ -86,7 +86,7 @@ async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, ski
 async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The account keeps its password."""
     name = STATIC_ROLES.key(request)
-    async with SCHEDULER.get_lock(engine, name):  # no rotation may follow the response
+    async with SCHEDULER.get_lock(engine, name):  # so that no rotation runs after the deletion returns
         await SCHEDULER.replace_existing(engine, name, None)
     return None
 

@@ -1,7 +1,7 @@
 """Render a role's username and LDIF templates.
 
 A value may appear in a DN, an attribute value or a filter, each with its own escaping, and a template does not say
-which. Values are therefore restricted to characters that are literal in all three.
+which. Values are therefore restricted to characters that need no escaping in any of the three.
 """
 
 import re
@@ -27,10 +27,10 @@ LDIF_CHARACTERS_MAX: Final = 64 << 10
 RECORDS_MAX: Final = 100
 """Limits of one LDIF, before and after rendering. An account with its group memberships needs under 2 KiB."""
 
-_CALLS_MAX: Final = 500
-_STEPS_MAX: Final = 50_000
+_FUNCTION_CALLS_MAX: Final = 500
+_EVALUATION_STEPS_MAX: Final = 50_000
 
-_NOT_LITERAL: Final = re.compile(r"[^\w@.-]")
+_UNSAFE_CHARACTER: Final = re.compile(r"[^\w@.-]")
 _SPECIAL_IN_USERNAMES: Final = re.compile(r'[,+"\\<>;=*()]|^[ #:]| $')
 _PRINTF_VERB: Final = re.compile("%[%q]")
 
@@ -52,7 +52,7 @@ class AccountPlan(NamedTuple):
 
 def sanitize_display_name(display_name: str) -> str:
     """Replace the characters that could have a meaning in LDIF, a DN or a filter: callers may choose their names."""
-    return _NOT_LITERAL.sub("_", display_name)
+    return _UNSAFE_CHARACTER.sub("_", display_name)
 
 
 def generate_username(role: Role, role_name: str, display_name: str, now: float) -> str:
@@ -69,7 +69,7 @@ def generate_username(role: Role, role_name: str, display_name: str, now: float)
     return username
 
 
-def build_values(
+def build_template_values(
     username: str, password: str, role_name: str, display_name: str, times: tuple[float, float]
 ) -> dict[str, Any]:
     """Return the values that LDIF templates can use. `times` are the lease's issue and expiry times in Unix seconds."""
@@ -91,9 +91,13 @@ def plan_account(role: Role, values: dict[str, Any]) -> AccountPlan:
 
 def render_ldif(field: str, template: str, values: dict[str, Any]) -> RenderedLDIF:
     """Render and parse one template. Raises BadRequest, which names `field`."""
-    functions = bind_functions(FunctionInputs(values["IssueTimeSeconds"], random_base62), _CALLS_MAX) | _FUNCTIONS
+    functions = (
+        bind_functions(FunctionInputs(values["IssueTimeSeconds"], random_base62), _FUNCTION_CALLS_MAX) | _FUNCTIONS
+    )
     try:
-        evaluator = Evaluator(_parse_template(template), functions, Budget(_STEPS_MAX, 1 << 20), MissingKey.ERROR)
+        evaluator = Evaluator(
+            _parse_template(template), functions, Budget(_EVALUATION_STEPS_MAX, 1 << 20), MissingKey.ERROR
+        )
         text = evaluator.render(values).encode().decode()
         if len(text) > LDIF_CHARACTERS_MAX:
             raise BadRequest(f"invalid {field}: the result exceeds {LDIF_CHARACTERS_MAX} characters")
@@ -114,9 +118,11 @@ def _parse_template(template: str) -> Tree:
     return parse(template, {*FUNCTION_NAMES, *_FUNCTIONS})
 
 
-def _printf(layout: str, *arguments: Any) -> Any:
+def _printf(format_string: str, *arguments: Any) -> Any:
     """Format like Go, except that `%q` escapes nothing: Active Directory takes a quoted password literally."""
-    return BUILTINS["printf"](_PRINTF_VERB.sub(lambda verb: '"%v"' if verb[0] == "%q" else verb[0], layout), *arguments)
+    return BUILTINS["printf"](
+        _PRINTF_VERB.sub(lambda verb: '"%v"' if verb[0] == "%q" else verb[0], format_string), *arguments
+    )
 
 
 def _encode_utf16le(text: str) -> str:

@@ -1,4 +1,4 @@
-"""`config/access`, with the Nomad agent and the engine's own token, and `config/lease`, with the TTLs of leases."""
+"""Configure the Nomad address and management token (`config/access`), and the lease TTLs (`config/lease`)."""
 
 from typing import Any, Final
 
@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.nomad.engine import (
     ACCESS,
-    TLS_INVALID,
+    INVALID_TLS_MESSAGE,
     Config,
     NomadEngine,
     Token,
@@ -45,7 +45,7 @@ class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     max_ttl: float = 0.0
 
 
-LEASE: Final = Records("config/lease", LeaseConfig)
+LEASE_CONFIG: Final = Records("config/lease", LeaseConfig)
 
 
 def update_config(before: Config | None, request: Request) -> Config:
@@ -71,8 +71,8 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
     warnings = []
     if config.has_certificates and not _is_tls_valid(config):
         if before is not None and before.has_certificates and _is_tls_valid(before):
-            raise BadRequest(f"{TLS_INVALID}; the stored certificates are valid, and were not replaced")
-        warnings.append(f"{TLS_INVALID}; connections with https will fail")
+            raise BadRequest(f"{INVALID_TLS_MESSAGE}; the stored certificates are valid, and were not replaced")
+        warnings.append(f"{INVALID_TLS_MESSAGE}; connections with https will fail")
     elif config.has_certificates and not parse_base_url(config.address).startswith("https:"):
         warnings.append("certificates have no effect without an https address, and the connection is not encrypted")
     if 0 < config.max_token_name_length < NAME_BYTES_MIN:
@@ -139,14 +139,14 @@ PATHS = (
         help="Configure the connection to Nomad.",
         title="Connection",
     ),
-    *LEASE.paths(
+    *LEASE_CONFIG.paths(
         "config/lease",
         fields={
             "ttl": Duration("Default lease TTL of tokens.", common=True),
             "max_ttl": Duration("Maximum lease TTL, including renewals.", common=True),
         },
         build_record=lambda _before, request: apply_request_fields(LeaseConfig(), request),
-        delete=LEASE.delete,
+        delete=LEASE_CONFIG.delete,
         describe=msgspec.structs.asdict,
         help="Configure the leases of generated tokens.",
     ),

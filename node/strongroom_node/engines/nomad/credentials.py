@@ -1,10 +1,13 @@
-"""Dynamic Nomad tokens. Nomad chooses a token's accessor, so an intent identifies its token by a unique name."""
+"""Dynamic Nomad tokens.
+
+Nomad chooses a token's accessor, so the intent (the write-ahead record) identifies the token by a unique name.
+"""
 
 from functools import partial
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from strongroom_node.engines.nomad.config import LEASE, NAME_BYTES_MAX, NAME_BYTES_MIN, LeaseConfig
+from strongroom_node.engines.nomad.config import LEASE_CONFIG, NAME_BYTES_MAX, NAME_BYTES_MIN, LeaseConfig
 from strongroom_node.engines.nomad.engine import Config, NomadEngine, Token, build_rejection, decode_response
 from strongroom_node.engines.nomad.roles import ROLES, Role
 from strongroom_node.sdk.api import (
@@ -26,7 +29,7 @@ IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_TIMEOUT_SECONDS + 5.0
 """How long revocation waits for a creation request that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""Delay before revocation runs a second time, because Nomad cannot time out a request that a node sends late."""
+"""Delay before revocation runs again: a delayed request to Nomad may create the token after the first revocation."""
 
 SUFFIX_BYTES: Final = 10
 """Number of random bytes in the suffix of a token's name. Vault appends a timestamp instead."""
@@ -49,8 +52,10 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
     engine.system.connection().require()
     display_name = "" if request.auth is None else request.auth.display_name
     name = build_token_name(role_name, display_name, random_bytes(SUFFIX_BYTES).hex(), config.max_token_name_length)
-    lease = LEASE.get(engine.view) or LeaseConfig()
-    secret = Secret(TOKEN.name, ttl=lease.ttl, max_ttl=lease.max_ttl, internal={"accessor_id": "", "name": name})
+    lease_config = LEASE_CONFIG.get(engine.view) or LeaseConfig()
+    secret = Secret(
+        TOKEN.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"accessor_id": "", "name": name}
+    )
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
@@ -94,7 +99,7 @@ async def _find_accessors(engine: NomadEngine, config: Config, name: str) -> lis
 
 
 async def _delete_token(engine: NomadEngine, config: Config, accessor_id: str) -> None:
-    """Delete a token. Only a response that is certainly Nomad's counts as success."""
+    """Delete a token. Success requires a response that identifiably comes from Nomad, not from a proxy."""
     response = await engine.send_request(config, "DELETE", f"acl/token/{quote(accessor_id, safe='')}")
     is_deleted = response.status == 200 and "x-nomad-index" in response.headers
     is_absent = response.status == 400 and b"Cannot delete nonexistent tokens" in response.body
@@ -103,8 +108,8 @@ async def _delete_token(engine: NomadEngine, config: Config, accessor_id: str) -
 
 
 async def _renew_token(engine: NomadEngine, _request: Request) -> Response:
-    lease = LEASE.get(engine.view) or LeaseConfig()
-    return Response(secret=Secret(TOKEN.name, ttl=lease.ttl, max_ttl=lease.max_ttl))
+    lease_config = LEASE_CONFIG.get(engine.view) or LeaseConfig()
+    return Response(secret=Secret(TOKEN.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl))
 
 
 TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token, account_field="accessor_id")

@@ -28,7 +28,7 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 T = TypeVar("T")
 
 REASON_CHARACTERS_MAX: Final = 256
-TLS_INVALID: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
+INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
 
 _AUTHORIZATION_ERRORS: Final = re.compile(rb"ACL token (?:not found|expired)|Permission denied")
 """Authorization errors, which Nomad returns with 500 instead of 403 when one server forwards a request to another."""
@@ -113,7 +113,7 @@ class NomadEngine(Engine):
             try:
                 self._tls = config, await self.system.run_blocking(config.create_tls_context)
             except ValueError:  # like an outage, so that revocations wait for a valid configuration
-                raise SystemUnreachable(f"{TLS_INVALID}; correct config/access") from None
+                raise SystemUnreachable(f"{INVALID_TLS_MESSAGE}; correct config/access") from None
         return self._tls[1]
 
     async def close(self) -> None:

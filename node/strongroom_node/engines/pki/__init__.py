@@ -33,7 +33,10 @@ async def run_periodic_work(engine: PKIEngine) -> float:
 
 
 async def run_periodic_work_on_hold(engine: PKIEngine) -> None:
-    """Run the periodic work except the tidy. A CRL that expires would make clients reject valid certificates."""
+    """Run the periodic work, except the tidy, while the cluster is on hold after a takeover from Vault.
+
+    CRLs are still rebuilt, because an expired CRL would make clients reject valid certificates.
+    """
     await refresh_crls(engine)
     await delete_due_records(engine)
 

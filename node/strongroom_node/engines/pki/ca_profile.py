@@ -63,7 +63,7 @@ _CA_USAGES: Final = frozenset({"CertSign", "CRLSign"})
 
 def build_ca_role(request: Request) -> Role:
     """Build a role that allows every name: the operator who creates a CA chooses its name."""
-    lists: dict[str, Any] = {
+    list_fields: dict[str, Any] = {
         name: tuple(request.get(name, ()))
         for name in (*_SUBJECT_FIELDS, "key_usage", "ext_key_usage", "ext_key_usage_oids")
     }
@@ -81,7 +81,7 @@ def build_ca_role(request: Request) -> Role:
         require_cn=False,
         server_flag=False,
         use_csr_sans=False,
-        **lists,
+        **list_fields,
     )
 
 
@@ -105,11 +105,11 @@ def choose_path_length(request: Request, issuer_path_length: int | None = None, 
             f"{issuer_path_length}, so the intermediate's pathLenConstraint must be a non-negative value less than "
             f"{issuer_path_length}"
         )
-    from_csr = None if csr is None else decode_basic_constraints(csr.extensions)
+    csr_constraints = None if csr is None else decode_basic_constraints(csr.extensions)
     limits = (
         requested,
         None if issuer_path_length is None else issuer_path_length - 1,
-        from_csr.path_length if from_csr is not None and from_csr.is_ca else None,
+        csr_constraints.path_length if csr_constraints is not None and csr_constraints.is_ca else None,
     )
     return min((limit for limit in limits if limit is not None and limit >= 0), default=None)
 

@@ -10,7 +10,7 @@ from cryptography.x509.oid import NameOID
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import NAMES_MAX, REQUEST_CHARACTERS_MAX, CertificateRequest
+from strongroom_node.engines.pki.role_policy import NAMES_MAX, TOTAL_NAME_CHARACTERS_MAX, CertificateRequest
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.csr import CSR, CSR_BYTES_MAX, parse_csr
 from strongroom_node.engines.pki.x509.extensions import DNS, EMAIL, IP, OTHER_NAME, URI
@@ -29,8 +29,8 @@ _UNSUPPORTED_TYPES: Final = {
     0xA5: "ediPartyName",
     0x88: "registeredID",
 }
-_TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": REQUEST_CHARACTERS_MAX}
-_LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * REQUEST_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
+_TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": TOTAL_NAME_CHARACTERS_MAX}
+_LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * TOTAL_NAME_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
 """Limits of list fields. They exceed those of `evaluate_request`, to allow for JSON syntax, duplicates and blanks."""
 
 
@@ -156,7 +156,7 @@ def expand_role_templates(engine: PKIEngine, request: Request, role: Role) -> Ro
     """
     if not (role.allowed_domains_template or role.allowed_uri_sans_template):
         return role
-    entity = "" if request.auth is None else request.auth.entity_id
+    entity_id = "" if request.auth is None else request.auth.entity_id
     forbidden_characters = "" if role.allow_globs_in_identity_templates else _GLOB
     changes = {}
     for field, is_templated in (
@@ -164,11 +164,11 @@ def expand_role_templates(engine: PKIEngine, request: Request, role: Role) -> Ro
         ("allowed_uri_sans", role.allowed_uri_sans_template),
     ):
         if is_templated:
-            texts = (
-                engine.system.fill_template(text, entity, forbidden_characters)
-                if "{{" in text or "}}" in text
-                else text
-                for text in getattr(role, field)
+            patterns = (
+                engine.system.fill_template(pattern, entity_id, forbidden_characters)
+                if "{{" in pattern or "}}" in pattern
+                else pattern
+                for pattern in getattr(role, field)
             )
-            changes[field] = tuple(text for text in texts if text)
+            changes[field] = tuple(pattern for pattern in patterns if pattern)
     return msgspec.structs.replace(role, **changes)

@@ -22,7 +22,7 @@ def find_chains(
 
     A cross-signed CA gives its children several possible parents: a self-signed one is preferred, then the one that
     expires last. `previous_chains` are from before issuers were added or removed. They record which signatures
-    were verified, so an issuer whose parent is still there is only verified against the new issuers.
+    were verified, so an issuer whose parent still exists is only verified against the new issuers.
     `signature_checks` is a cache that this function reads and fills.
     """
     previous_chains = previous_chains or {}

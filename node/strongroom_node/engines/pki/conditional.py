@@ -1,4 +1,4 @@
-"""Conditional requests for public files, with If-Modified-Since (RFC 9110, section 13.1.3)."""
+"""Conditional requests (If-Modified-Since, RFC 9110, section 13.1.3) for public files: CA certificates and CRLs."""
 
 from collections.abc import Callable
 from email.utils import formatdate, parsedate_to_datetime
@@ -53,10 +53,10 @@ def build_conditional_response(
     return Response(raw=body, headers=headers)
 
 
-def _has_current_copy(request: Request, since: int) -> bool:
-    """Return whether the client's copy is at least as recent as `since`. An unparsable date counts as absent."""
+def _has_current_copy(request: Request, modified_at: int) -> bool:
+    """Return whether the client's copy is at least as recent as `modified_at`. An invalid date is ignored."""
     text = request.headers.get("If-Modified-Since", "")
     try:
-        return bool(text) and parsedate_to_datetime(text).timestamp() >= since
+        return bool(text) and parsedate_to_datetime(text).timestamp() >= modified_at
     except (ValueError, OverflowError):
         return False

@@ -39,14 +39,14 @@ from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_storage.transaction import Transaction
 
-CRLS: Final = "list/"
-REVOKED: Final = "revoked/"
+CRL_PREFIX: Final = "list/"
+REVOKED_PREFIX: Final = "revoked/"
 WEEK_SECONDS: Final = 7 * 24 * 3600
 PART_BYTES_MAX: Final = 64 << 10
 """Size at which a part stops growing, because each append rewrites the whole part."""
 
 PENDING_ENTRIES_MAX: Final = 2_000
-"""Pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
+"""Maximum pending entries per rebuild: 30 ms of work in one transaction. More entries take several rebuilds."""
 WEEKS_PER_REBUILD_MAX: Final = 64
 """Maximum expiry weeks per rebuild. Each may rewrite a part, and a transaction is limited to 8 MiB."""
 DELTA_ENTRIES_MAX: Final = 15_000
@@ -72,12 +72,12 @@ class RevocationSigner(NamedTuple):
 
 def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLHead | None:
     """Return the head of a CA's complete CRL: everything except its entries."""
-    return engine.view.get_checked(f"{CRLS}{ca_id}/head", records.decode_head)
+    return engine.view.get_checked(f"{CRL_PREFIX}{ca_id}/head", records.decode_head)
 
 
 def load_delta_crl(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's stored delta CRL, if any."""
-    return engine.view.get_checked(f"{CRLS}{ca_id}/delta", records.decode_delta)
+    return engine.view.get_checked(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
 
 
 async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
@@ -103,7 +103,7 @@ async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
 
 def build_pending_key(ca_id: str, not_after: int, serial: str) -> str:
     """Return the storage key of a pending entry, which no complete CRL includes yet."""
-    return f"{CRLS}{ca_id}/new/{max(0, not_after) // WEEK_SECONDS:08x}/{serial}"
+    return f"{CRL_PREFIX}{ca_id}/new/{max(0, not_after) // WEEK_SECONDS:08x}/{serial}"
 
 
 def put_pending_entry(tx: Transaction, ca_id: str, not_after: int, serial: str, encoded: bytes) -> None:
@@ -121,7 +121,7 @@ def iter_crl_chunks(engine: PKIEngine, ca_id: str, head: CRLHead) -> Iterable[by
 
 
 def _read_part(engine: PKIEngine, ca_id: str, key: str) -> bytes:
-    return engine.view.get(f"{CRLS}{ca_id}/part/{key}") or b""
+    return engine.view.get(f"{CRL_PREFIX}{ca_id}/part/{key}") or b""
 
 
 def get_revocation_signer(engine: PKIEngine, issuer_id: str, usage: str) -> RevocationSigner:
@@ -158,14 +158,14 @@ async def publish_missing_crls(engine: PKIEngine, *key_ids: str) -> list[str]:
     for ca_id, issuer in map_cas_to_issuers(engine).items():
         is_missing = issuer.stored.key in key_ids and load_crl_head(engine, ca_id) is None
         if is_missing and find_revocation_signer(engine, ca_id) is not None:
-            error = await catch_external_failure(engine, ca_id, publish_crl(engine, ca_id))
+            error = await catch_external_key_error(engine, ca_id, publish_crl(engine, ca_id))
             warnings += (
                 [f"The CA's first CRL will be built as soon as its signing key is available: {error}"] if error else []
             )
     return warnings
 
 
-async def catch_external_failure(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> RequestError | None:
+async def catch_external_key_error(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> RequestError | None:
     """Await a rebuild of a CA's CRL. If it fails and the CA's key is external, return the error instead of raising.
 
     The change that needed the CRL is already stored, and `refresh_crls` retries every minute.
@@ -201,26 +201,26 @@ async def publish_crl(engine: PKIEngine, ca_id: str) -> None:
 
 async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: RevocationSigner) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
-    prefix, config, now = f"{CRLS}{ca_id}/", engine.get_crl_config(), engine.now()
-    before = load_crl_head(engine, ca_id)
+    prefix, config, now = f"{CRL_PREFIX}{ca_id}/", engine.get_crl_config(), engine.now()
+    previous_head = load_crl_head(engine, ca_id)
     pending_names = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
-    selected = _select_first_weeks(pending_names)
-    changed, sizes = _append_entries(engine, ca_id, before, selected)
-    expired_weeks = _find_expired_weeks(before) - {name.partition("/")[0] for name in selected}
+    selected_names = _select_entries_of_earliest_weeks(pending_names)
+    changed_parts, sizes = _append_entries(engine, ca_id, previous_head, selected_names)
+    expired_weeks = _find_expired_weeks(previous_head) - {name.partition("/")[0] for name in selected_names}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
-    number = _compute_next_crl_number(engine, ca_id, before)
+    number = _compute_next_crl_number(engine, ca_id, previous_head)
     next_update = now + int(parse_duration(config.expiry))
     skeleton = build_crl_skeleton(*revocation_signer, number, (now, next_update))
-    length = 0 if config.disable else sum(size for _, size in parts)
+    entries_length = 0 if config.disable else sum(size for _, size in parts)
     incremental_signer = IncrementalSigner(*revocation_signer)
-    incremental_signer.update(encode_tbs_prefix(skeleton, length))
+    incremental_signer.update(encode_tbs_prefix(skeleton, entries_length))
     for index, (key, size) in enumerate(() if config.disable else parts):
-        incremental_signer.update((changed.get(key) or _read_part(engine, ca_id, key))[:size])
+        incremental_signer.update((changed_parts.get(key) or _read_part(engine, ca_id, key))[:size])
         if index % _PARTS_PER_YIELD == _PARTS_PER_YIELD - 1:
             await asyncio.sleep(0)
     incremental_signer.update(skeleton.after_entries)
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
-    header, trailer = encode_crl_envelope(skeleton, length, signature)
+    header, trailer = encode_crl_envelope(skeleton, entries_length, signature)
     head = CRLHead(
         number=number,
         this_update=now,
@@ -233,12 +233,12 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     needs_delta = config.enable_delta or revocation_signer.signer.is_external
     delta = await _sign_empty_delta(engine, revocation_signer, head) if needs_delta else None
     with engine.view.transaction() as tx:
-        if _is_superseded(tx, ca_id, before, number):
+        if _is_superseded(tx, ca_id, previous_head, number):
             return None
         _require_crl_issuer(tx, revocation_signer, ca_id)
-        for key, content in changed.items():
+        for key, content in changed_parts.items():
             tx.put(f"{prefix}part/{key}", content)
-        for key in selected:
+        for key in selected_names:
             tx.delete(f"{prefix}new/{key}")
         for key in sizes.keys() - dict(parts).keys():
             tx.delete(f"{prefix}part/{key}")
@@ -248,18 +248,18 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
         else:
             tx.delete(prefix + "delta")
     await tx.commit()
-    return len(selected) == len(pending_names) < PENDING_ENTRIES_MAX
+    return len(selected_names) == len(pending_names) < PENDING_ENTRIES_MAX
 
 
 def _is_superseded(tx: Transaction, ca_id: str, head: CRLHead | None, number: int) -> bool:
     """Return whether a concurrent rebuild has replaced `head`, or has used `number` for a delta CRL."""
-    delta = tx.get_checked(f"{CRLS}{ca_id}/delta", records.decode_delta)
+    delta = tx.get_checked(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
     is_number_used = delta is not None and delta.number >= number
-    return is_number_used or tx.get_checked(f"{CRLS}{ca_id}/head", records.decode_head) != head
+    return is_number_used or tx.get_checked(f"{CRL_PREFIX}{ca_id}/head", records.decode_head) != head
 
 
 def _require_crl_issuer(tx: Transaction, revocation_signer: RevocationSigner, ca_id: str) -> None:
-    """Raise BadRequest if the CA's issuers were deleted, or lost the usage, while an HSM signed its CRL."""
+    """Raise BadRequest if the CA's issuers were deleted, or lost the crl-signing usage, while an HSM signed its CRL."""
     if not revocation_signer.signer.is_external:
         return
     issuers = (load_issuer(tx, issuer_id) for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names)
@@ -267,7 +267,7 @@ def _require_crl_issuer(tx: Transaction, revocation_signer: RevocationSigner, ca
         raise BadRequest(f"{NO_CRL_SIGNER_ERROR}: {ca_id}")
 
 
-def _select_first_weeks(names: list[str]) -> list[str]:
+def _select_entries_of_earliest_weeks(names: list[str]) -> list[str]:
     """Select the pending entries of the first `WEEKS_PER_REBUILD_MAX` weeks. `names` is sorted by week."""
     weeks = list(dict.fromkeys(name.partition("/")[0] for name in names))
     return (
@@ -296,7 +296,7 @@ def _find_expired_weeks(head: CRLHead | None) -> set[str]:
 
 
 def _append_entries(
-    engine: PKIEngine, ca_id: str, head: CRLHead | None, selected: list[str]
+    engine: PKIEngine, ca_id: str, head: CRLHead | None, pending_names: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
@@ -305,7 +305,7 @@ def _append_entries(
     for key in sizes:
         week, _, number = key.partition("/")
         last_part_numbers[week] = max(last_part_numbers.get(week, 0), int(number, 16))
-    for name in selected:
+    for name in pending_names:
         week = name.partition("/")[0]
         key = f"{week}/{last_part_numbers.setdefault(week, 0):04x}"
         if sizes.get(key, 0) >= PART_BYTES_MAX:
@@ -313,7 +313,7 @@ def _append_entries(
             key = f"{week}/{last_part_numbers[week]:04x}"
         if key not in changed_parts:
             changed_parts[key] = bytearray(_read_part(engine, ca_id, key)[: sizes.get(key, 0)])
-        changed_parts[key] += engine.view.get(f"{CRLS}{ca_id}/new/{name}") or b""
+        changed_parts[key] += engine.view.get(f"{CRL_PREFIX}{ca_id}/new/{name}") or b""
         sizes[key] = len(changed_parts[key])
     return {key: bytes(content) for key, content in changed_parts.items()}, sizes
 
@@ -324,11 +324,13 @@ def import_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Itera
     `pending_keys` yields the pending keys of its entries. They move to the parts now, because a rebuild takes only
     `PENDING_ENTRIES_MAX` entries, and the first CRLs would lack the others.
     """
-    prefix, keys = f"{CRLS}{ca_id}/", iter(pending_keys)
+    prefix, keys = f"{CRL_PREFIX}{ca_id}/", iter(pending_keys)
     while batch := list(islice(keys, PENDING_ENTRIES_MAX)):
-        changed, sizes = _append_entries(engine, ca_id, head, [key.removeprefix(prefix + "new/") for key in batch])
+        changed_parts, sizes = _append_entries(
+            engine, ca_id, head, [key.removeprefix(prefix + "new/") for key in batch]
+        )
         head = msgspec.structs.replace(head, parts=tuple(sorted(sizes.items())))
-        for key, content in changed.items():
+        for key, content in changed_parts.items():
             with engine.view.transaction() as tx:
                 tx.put(f"{prefix}part/{key}", content)
         with engine.view.transaction() as tx:
@@ -341,7 +343,7 @@ def import_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Itera
 async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
     """Sign a delta CRL with the pending entries. If there are too many, rebuild the complete CRL instead."""
     async with engine.publish_locks[ca_id]:  # concurrent delta CRLs would get the same number
-        prefix, now = f"{CRLS}{ca_id}/", engine.now()
+        prefix, now = f"{CRL_PREFIX}{ca_id}/", engine.now()
         head, revocation_signer = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
         names = engine.view.walk(prefix + "new", limit=DELTA_ENTRIES_MAX)
         if head is None or revocation_signer is None or len(names) >= DELTA_ENTRIES_MAX:
@@ -369,9 +371,13 @@ async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSign
 
 
 def _sign_delta(
-    revocation_signer: RevocationSigner, base: int, number: int, validity: tuple[int, int], entries: tuple[bytes, ...]
+    revocation_signer: RevocationSigner,
+    base_number: int,
+    number: int,
+    validity: tuple[int, int],
+    entries: tuple[bytes, ...],
 ) -> Steps[DeltaCRL]:
-    skeleton = build_crl_skeleton(*revocation_signer, number, validity, base)
+    skeleton = build_crl_skeleton(*revocation_signer, number, validity, base_number)
     signed = yield from build_crl(*revocation_signer, skeleton, entries)
     return DeltaCRL(number=number, this_update=validity[0], next_update=validity[1], der=signed)
 
@@ -386,12 +392,12 @@ async def refresh_crls(engine: PKIEngine) -> float:
     grace = parse_duration(config.auto_rebuild_grace_period)
     rebuild_lead_seconds, due = min(grace, parse_duration(config.expiry) / 2), math.inf
     for ca_id in map_cas_to_issuers(engine):
-        await asyncio.sleep(0)  # each CA scans all issuers
+        await asyncio.sleep(0)  # the signer lookup scans all issuers for each CA
         if find_revocation_signer(engine, ca_id) is None:
             continue
         head, delta = load_crl_head(engine, ca_id), load_delta_crl(engine, ca_id)
         is_scheduled = config.auto_rebuild or config.disable
-        has_pending_entries = not is_scheduled and bool(engine.view.walk(f"{CRLS}{ca_id}/new", limit=1))
+        has_pending_entries = not is_scheduled and bool(engine.view.walk(f"{CRL_PREFIX}{ca_id}/new", limit=1))
         if head is None or has_pending_entries or head.next_update - now < rebuild_lead_seconds:
             await _rebuild_or_log(engine, ca_id, publish_crl(engine, ca_id))
             due = now
@@ -411,5 +417,5 @@ async def refresh_crls(engine: PKIEngine) -> float:
 
 async def _rebuild_or_log(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> None:
     """Await a rebuild. The failure of one CA's HSM must not stop the CRLs of the others, nor the tidy."""
-    if error := await catch_external_failure(engine, ca_id, rebuild):
+    if error := await catch_external_key_error(engine, ca_id, rebuild):
         _log.warning("CRL was not rebuilt, its external key cannot sign", error=str(error))

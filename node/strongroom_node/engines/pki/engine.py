@@ -42,9 +42,9 @@ from strongroom_storage.view import StorageView
 T = TypeVar("T")
 
 ROLES: Final = Records("role/", Role)
-KEYS: Final = "key/"
-ISSUERS: Final = "issuer/"
-CERTIFICATES: Final = "cert/"
+KEY_PREFIX: Final = "key/"
+ISSUER_PREFIX: Final = "issuer/"
+CERTIFICATE_PREFIX: Final = "cert/"
 """`cert/<serial number>`."""
 URLS: Final = Records("config/urls", CertificateURLs)
 CLUSTER: Final = Records("config/cluster", ClusterURLs)
@@ -107,7 +107,7 @@ class LoadedIssuer:
     @cached_property
     def responder(self) -> x509.Certificate:
         """Return a stub certificate with the issuer's public key, for the library's OCSP builders."""
-        return self.certificate.as_responder()
+        return self.certificate.build_ocsp_responder_stub()
 
     def get_signer(self, key: SigningKey) -> CASigner:
         """Return a signer for this issuer and key, cached until the key object changes."""
@@ -118,10 +118,10 @@ class LoadedIssuer:
     @cached_property
     def ca_id(self) -> str:
         """Return the ID of the CA that revocations belong to: a hash of subject and key, shared by its certificates."""
-        return hashlib.sha256(self.certificate.subject.public_bytes() + self.public).hexdigest()[:16]
+        return hashlib.sha256(self.certificate.subject.public_bytes() + self.public_key_der).hexdigest()[:16]
 
     @cached_property
-    def public(self) -> bytes:
+    def public_key_der(self) -> bytes:
         """Return the public key as a SubjectPublicKeyInfo."""
         return self.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
@@ -180,11 +180,11 @@ class PKIEngine(Engine):
         return role
 
     def get_key_directory(self) -> NameDirectory:
-        """Return the directory of the mount's keys."""
+        """Return the IDs and names of the mount's keys, and the default key."""
         return load_directory(self.view, KEY_DIRECTORY)
 
     def get_issuer_directory(self) -> NameDirectory:
-        """Return the directory of the mount's issuers."""
+        """Return the IDs and names of the mount's issuers, and the default issuer."""
         return load_directory(self.view, ISSUER_DIRECTORY)
 
     def get_issuer(self, issuer_id: str) -> LoadedIssuer:
@@ -210,7 +210,7 @@ class PKIEngine(Engine):
         """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
             raise BadRequest(f"issuer {issuer_id} may not be used for {usage}; see its `usage`")
-        key = self.view.get_checked(KEYS + issuer.stored.key, LoadedKey) if issuer.stored.key else None
+        key = self.view.get_checked(KEY_PREFIX + issuer.stored.key, LoadedKey) if issuer.stored.key else None
         if key is None:
             raise BadRequest(
                 "could not fetch the CA certificate (was one set?): unable to fetch corresponding key for issuer "
@@ -281,13 +281,13 @@ class PKIEngine(Engine):
 
 
 def load_directory(store: StorageView | Transaction, path: str) -> NameDirectory:
-    """Read the directory of issuers or keys from a view or a transaction."""
+    """Read the directory (IDs, names and default) of issuers or keys from a view or a transaction."""
     return store.get_checked(path, records.decode_directory) or _EMPTY_DIRECTORY
 
 
 def load_issuer(store: StorageView | Transaction, issuer_id: str) -> LoadedIssuer:
     """Load the issuer with this ID. Raises BadRequest."""
-    issuer = store.get_checked(ISSUERS + issuer_id, LoadedIssuer)
+    issuer = store.get_checked(ISSUER_PREFIX + issuer_id, LoadedIssuer)
     if issuer is None:
         raise BadRequest(f"unable to find PKI issuer for reference: {issuer_id}")
     return issuer

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import CERTIFICATES
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import DNS, IP, decode_alternative_names
 from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
@@ -55,7 +55,7 @@ def build_storage_entries(
     """Build a certificate's record and its index entries, including one for each of `names`."""
     stored = records.StoredCertificate(certificate=issued.der, issuer=issuer_id, role=role, requester=requester)
     serial = format_serial_key(issued.serial)
-    return {CERTIFICATES + serial: records.encode(stored)} | dict.fromkeys(
+    return {CERTIFICATE_PREFIX + serial: records.encode(stored)} | dict.fromkeys(
         build_index_keys(issued.not_after, serial, names), b""
     )
 
@@ -68,10 +68,10 @@ def put_certificate(tx: Transaction, entries: StorageEntries) -> None:
 
 def delete_certificate(tx: Transaction, not_after: int, serial: str) -> None:
     """Delete a certificate and its index entries."""
-    packed = tx.get(CERTIFICATES + serial)
+    packed = tx.get(CERTIFICATE_PREFIX + serial)
     names: Iterable[str] = ()
     if packed is not None:
         names = extract_indexed_names(ParsedCertificate(records.decode_certificate(packed).certificate))
-        tx.delete(CERTIFICATES + serial)
+        tx.delete(CERTIFICATE_PREFIX + serial)
     for key in build_index_keys(not_after, serial, names):
         tx.delete(key)

@@ -69,7 +69,7 @@ async def select_issuer(engine: PKIEngine, request: Request, fallback: str = "de
     return resolve_signing_issuer(engine, reference)
 
 
-async def evaluate_role(
+async def evaluate_against_role(
     engine: PKIEngine, role: Role, cert_request: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
 ) -> ApprovedRequest | tuple[RuleViolation, ...]:
     """Call `evaluate_request`, in a thread if there are many names or patterns to compare."""
@@ -108,11 +108,11 @@ def sign_certificate(
     )
     entries = build_storage_entries(issued, signing_issuer.issuer_id, index_names, *role_and_requester)
 
-    def store(tx: Transaction) -> None:
+    def store_certificate(tx: Transaction) -> None:
         require_unrevoked_issuer(tx, signing_issuer.issuer_id)
         put_certificate(tx, entries)
 
-    return issued, store
+    return issued, store_certificate
 
 
 def require_unrevoked_issuer(store: StorageView | Transaction, issuer_id: str) -> None:

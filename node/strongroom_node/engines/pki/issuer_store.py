@@ -11,10 +11,10 @@ from strongroom_node.engines.pki.chains import SignatureChecks, find_chains
 from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
     ISSUER_DIRECTORY,
-    ISSUERS,
+    ISSUER_PREFIX,
     ISSUERS_MAX,
     KEY_DIRECTORY,
-    KEYS,
+    KEY_PREFIX,
     LoadedIssuer,
     LoadedKey,
     PKIEngine,
@@ -106,42 +106,44 @@ def add_key(tx: Transaction, key: SigningKey, name: str = "") -> tuple[str, bool
 
 def add_keys(tx: Transaction, keys: Sequence[SigningKey], name: str = "") -> dict[str, bool]:
     """Store keys and link them to issuers with the same public key. Return by ID whether each key is new."""
-    key_ids, is_new = _map_public_keys_to_ids(tx), dict[str, bool]()
+    key_ids, is_new_by_id = _map_public_keys_to_ids(tx), dict[str, bool]()
     for record in map(build_key_record, keys):
         key_id = key_ids.get(record.public)
         if key_id is None:
             key_ids[record.public] = key_id = random_uuid()
-            tx.put(KEYS + key_id, records.encode(record))
-            is_new[key_id] = True
-        elif key_id not in is_new:
+            tx.put(KEY_PREFIX + key_id, records.encode(record))
+            is_new_by_id[key_id] = True
+        elif key_id not in is_new_by_id:
             _update_external_reference(tx, key_id, record)
-            is_new[key_id] = False
-    if not any(is_new.values()):
-        return is_new
-    _put_names(tx, KEY_DIRECTORY, {key_id: name for key_id in is_new if is_new[key_id]})
-    linked_ids = []
+            is_new_by_id[key_id] = False
+    if not any(is_new_by_id.values()):
+        return is_new_by_id
+    _put_names(tx, KEY_DIRECTORY, {key_id: name for key_id in is_new_by_id if is_new_by_id[key_id]})
+    linked_issuer_ids = []
     for issuer_id, issuer in _load_issuers(tx).items():
-        if not issuer.stored.key and issuer.public in key_ids:
+        if not issuer.stored.key and issuer.public_key_der in key_ids:
             _check_can_sign(issuer.certificate)
-            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, key=key_ids[issuer.public]))
-            linked_ids.append(issuer_id)
-    _update_default(tx, linked_ids, are_new=False)
-    return is_new
+            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, key=key_ids[issuer.public_key_der]))
+            linked_issuer_ids.append(issuer_id)
+    _update_default_issuer(tx, linked_issuer_ids, are_new=False)
+    return is_new_by_id
 
 
 def _update_external_reference(tx: Transaction, key_id: str, record: CAKey) -> None:
     """Store the new reference of an external key. A key never moves silently between an HSM and the mount."""
-    stored = records.decode_key(tx.get(KEYS + key_id) or b"")
+    stored = records.decode_key(tx.get(KEY_PREFIX + key_id) or b"")
     if bool(stored.external_key_ref) != bool(record.external_key_ref):
         form = "an external key" if stored.external_key_ref else "a private key"
         raise BadRequest(f"the mount already has this key as {form} (key {key_id}); delete that key first")
     if stored.external_key_ref != record.external_key_ref:
-        tx.put(KEYS + key_id, records.encode(record))
+        tx.put(KEY_PREFIX + key_id, records.encode(record))
 
 
 def _map_public_keys_to_ids(tx: Transaction) -> dict[bytes, str]:
     """Map each public key to its id."""
-    keys = ((key_id, tx.get_checked(KEYS + key_id, LoadedKey)) for key_id in load_directory(tx, KEY_DIRECTORY).names)
+    keys = (
+        (key_id, tx.get_checked(KEY_PREFIX + key_id, LoadedKey)) for key_id in load_directory(tx, KEY_DIRECTORY).names
+    )
     return {key.stored.public: key_id for key_id, key in keys if key is not None}
 
 
@@ -155,16 +157,16 @@ def _check_can_sign(certificate: ParsedCertificate) -> None:
         raise BadRequest(f"unable to use the issuer {str(certificate.subject)[:200]}: {PSS_ONLY_ERROR}")
 
 
-def _update_default(tx: Transaction, signing_ids: Sequence[str], *, are_new: bool) -> None:
-    """Choose the default issuer after the issuers in `signing_ids` were added with a key, or received one.
+def _update_default_issuer(tx: Transaction, signing_issuer_ids: Sequence[str], *, are_new: bool) -> None:
+    """Choose the default issuer after these issuers were added with a key, or were linked to a key.
 
     A default without a key cannot sign, so it is replaced. This makes the order within a bundle irrelevant.
     """
     directory = load_directory(tx, ISSUER_DIRECTORY)
-    if signing_ids and are_new and directory.follows_latest:
-        default = signing_ids[-1]
-    elif signing_ids and not (directory.default and load_issuer(tx, directory.default).stored.key):
-        default = signing_ids[0]
+    if signing_issuer_ids and are_new and directory.follows_latest:
+        default = signing_issuer_ids[-1]
+    elif signing_issuer_ids and not (directory.default and load_issuer(tx, directory.default).stored.key):
+        default = signing_issuer_ids[0]
     else:
         return
     tx.put(ISSUER_DIRECTORY, records.encode(msgspec.structs.replace(directory, default=default)))
@@ -190,32 +192,32 @@ def add_issuers(
     `certificates` are keyed by the id that each gets if it is new.
     `signature_checks` comes from `precompute_chain_signatures`.
     """
-    is_new = _match_existing(_load_issuers(tx), certificates)
+    is_new_by_id = _match_existing_issuers(_load_issuers(tx), certificates)
     key_ids = _map_public_keys_to_ids(tx)
-    signing_ids: list[str] = []
-    added = [issuer_id for issuer_id in is_new if is_new[issuer_id]]
-    if not added:
-        return is_new
-    _put_names(tx, ISSUER_DIRECTORY, dict.fromkeys(added, name))
-    for issuer_id in added:
+    signing_issuer_ids: list[str] = []
+    added_ids = [issuer_id for issuer_id in is_new_by_id if is_new_by_id[issuer_id]]
+    if not added_ids:
+        return is_new_by_id
+    _put_names(tx, ISSUER_DIRECTORY, dict.fromkeys(added_ids, name))
+    for issuer_id in added_ids:
         certificate = certificates[issuer_id]
-        key = key_ids.get(encode_public_der(certificate.public_key()), "")
-        if key:
+        key_id = key_ids.get(encode_public_der(certificate.public_key()), "")
+        if key_id:
             _check_can_sign(certificate)
-            signing_ids.append(issuer_id)
+            signing_issuer_ids.append(issuer_id)
         issuer = Issuer(
             certificate=certificate.der,
-            key=key,
+            key=key_id,
             usage=list_permitted_usages(certificate),
             revocation_signature_algorithm=algorithm,
         )
         put_issuer(tx, issuer_id, issuer)
-    _update_default(tx, signing_ids, are_new=True)
+    _update_default_issuer(tx, signing_issuer_ids, are_new=True)
     update_chains(tx, signature_checks)
-    return is_new
+    return is_new_by_id
 
 
-def _match_existing(
+def _match_existing_issuers(
     issuers: Mapping[str, LoadedIssuer], certificates: Mapping[str, ParsedCertificate]
 ) -> dict[str, bool]:
     """Return the id under which each distinct certificate is or will be stored, and whether it is new."""
@@ -251,9 +253,13 @@ async def precompute_chain_signatures(
 
     If another request changes the issuers in the meantime, `update_chains` verifies the few missing ones itself.
     """
-    issuers = {key: issuer for key, issuer in _load_issuers(engine.view).items() if key not in removed}
+    issuers = {
+        issuer_id: issuer for issuer_id, issuer in _load_issuers(engine.view).items() if issuer_id not in removed
+    }
     certificates = {issuer_id: issuer.certificate for issuer_id, issuer in issuers.items()}
-    certificates |= {key: added[key] for key, is_new in _match_existing(issuers, added).items() if is_new}
+    certificates |= {
+        issuer_id: added[issuer_id] for issuer_id, is_new in _match_existing_issuers(issuers, added).items() if is_new
+    }
     signature_checks: SignatureChecks = {}
     await engine.system.run_long(find_chains, certificates, _collect_stored_chains(issuers), signature_checks)
     return signature_checks
@@ -276,4 +282,4 @@ def _collect_stored_chains(issuers: Mapping[str, LoadedIssuer]) -> dict[str, tup
 
 def put_issuer(tx: Transaction, issuer_id: str, issuer: Issuer) -> None:
     """Write an issuer's record."""
-    tx.put(ISSUERS + issuer_id, records.encode(issuer))
+    tx.put(ISSUER_PREFIX + issuer_id, records.encode(issuer))

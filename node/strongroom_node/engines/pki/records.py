@@ -65,7 +65,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
     serial_number_source: str = "json-csr"
     allow_backdating: bool = False
     unused_key_bits: int = 0
-    """`key_bits` as written, for a key type that has no size. Older nodes would enforce it if it were in `key_bits`."""
+    """The requested `key_bits` if the key type has no size. Stored separately, as older nodes would enforce it."""
 
 
 class CertificateURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -78,14 +78,14 @@ class CertificateURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     enable_templating: bool = False
 
     @property
-    def is_empty(self) -> bool:
+    def lacks_aia_urls(self) -> bool:
         """Return whether no issuer, CRL or OCSP URL is set. Delta CRL URLs do not count."""
         return not (self.issuing_certificates or self.crl_distribution_points or self.ocsp_servers)
 
     @property
     def has_urls(self) -> bool:
         """Return whether any URL is set."""
-        return not self.is_empty or bool(self.delta_crl_distribution_points)
+        return not self.lacks_aia_urls or bool(self.delta_crl_distribution_points)
 
 
 class ClusterURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -103,6 +103,7 @@ class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     names: dict[str, str] = {}
     default: str = ""
     follows_latest: bool = False
+    """`default_follows_latest_issuer`: whether a new issuer with a key becomes the default."""
 
     def find(self, reference: str) -> str | None:
         """Resolve `default`, an ID or a name to an ID."""
@@ -167,8 +168,8 @@ class StoredCertificate(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
 class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A revocation: the CA and issuer, the revocation time and reason, and the certificate's expiry (`not_after`).
 
-    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1). `ca_id` is empty if a takeover
-    carried the revocation without its issuer.
+    Times are Unix seconds. `reason` is a CRLReason code (RFC 5280, section 5.3.1). `ca_id` is empty if the
+    revocation was imported from a Vault backup (a takeover) without its issuer.
     """
 
     ca_id: str = msgspec.field(name="authority")
@@ -179,11 +180,12 @@ class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
 
 
 class CRLHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The head of a complete CRL, whose DER is `header`, the bytes of its parts, and `trailer`.
+    """The root record of a complete CRL, whose encoded entries are stored separately, in chunks called parts.
 
-    `parts` holds each part's key, relative to the CA's prefix, and how many of its bytes belong to this CRL. While CRLs
-    are disabled, the parts are retained but not served. A CRL that Vault signed has the same form: `header` is all of
-    its DER, and the parts hold its entries for the next rebuild.
+    The CRL's DER is `header`, then the parts, then `trailer`. `parts` holds each part's key, relative to the CA's
+    prefix, and how many of its bytes belong to this CRL. While CRLs are disabled, the parts are retained but not
+    served. A CRL that Vault signed has the same form: `header` is all of its DER, and the parts hold its entries for
+    the next rebuild.
     """
 
     number: int
@@ -227,7 +229,7 @@ decode_directory: Final = msgspec.msgpack.Decoder(NameDirectory).decode
 decode_key: Final = msgspec.msgpack.Decoder(CAKey).decode
 decode_issuer: Final = msgspec.msgpack.Decoder(Issuer).decode
 decode_certificate: Final = msgspec.msgpack.Decoder(StoredCertificate).decode
-decode_revoked: Final = msgspec.msgpack.Decoder(RevocationRecord).decode
+decode_revocation: Final = msgspec.msgpack.Decoder(RevocationRecord).decode
 decode_head: Final = msgspec.msgpack.Decoder(CRLHead).decode
 decode_delta: Final = msgspec.msgpack.Decoder(DeltaCRL).decode
 

@@ -6,14 +6,14 @@ import msgspec
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import (
-    REVOKED,
+    REVOKED_PREFIX,
     build_pending_key,
-    catch_external_failure,
+    catch_external_key_error,
     find_revocation_signer,
     publish_if_pending,
     put_pending_entry,
 )
-from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_crl_sign
 from strongroom_node.engines.pki.records import RevocationRecord
@@ -46,7 +46,7 @@ class IssuerMissing(BadRequest):
 
 def find_stored_certificate(engine: PKIEngine, serial: int) -> tuple[ParsedCertificate, str] | None:
     """Return the stored certificate with this serial number and the ID of its issuer, or None."""
-    packed = engine.view.get(CERTIFICATES + format_serial_key(serial))
+    packed = engine.view.get(CERTIFICATE_PREFIX + format_serial_key(serial))
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
@@ -80,12 +80,12 @@ async def revoke_certificate(
         else await find_signing_issuer(engine, certificate)
     )
     signer = engine.get_issuer(signer_id)
-    if certificate in {engine.get_issuer(name).certificate for name in engine.get_issuer_directory().names}:
+    if certificate in {engine.get_issuer(other_id).certificate for other_id in engine.get_issuer_directory().names}:
         raise BadRequest(
             f"adding issuer (id: {issuer_id}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
         )
     with engine.view.transaction() as tx:
-        revocation = tx.get_checked(REVOKED + serial, records.decode_revoked)
+        revocation = tx.get_checked(REVOKED_PREFIX + serial, records.decode_revocation)
         if revocation is None:
             if not_after < now and not config.allow_expired_cert_revocation:
                 return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
@@ -93,7 +93,7 @@ async def revoke_certificate(
                 ca_id=signer.ca_id, time=now, not_after=not_after, issuer=issuer_id, reason=reason
             )
             record_revocation(tx, certificate.serial_number, revocation)
-            if tx.get(CERTIFICATES + serial) is None:
+            if tx.get(CERTIFICATE_PREFIX + serial) is None:
                 put_certificate(
                     tx,
                     build_storage_entries(
@@ -116,12 +116,16 @@ async def revoke_certificate(
     return response
 
 
-def record_revocation(tx: Transaction, number: int, revocation: RevocationRecord) -> None:
+def record_revocation(tx: Transaction, serial_number: int, revocation: RevocationRecord) -> None:
     """Store a revocation under its serial number, and as a pending entry for the next CRL."""
-    serial = format_serial_key(number)
-    tx.put(REVOKED + serial, records.encode(revocation))
+    serial = format_serial_key(serial_number)
+    tx.put(REVOKED_PREFIX + serial, records.encode(revocation))
     put_pending_entry(
-        tx, revocation.ca_id, revocation.not_after, serial, encode_entry(number, revocation.time, revocation.reason)
+        tx,
+        revocation.ca_id,
+        revocation.not_after,
+        serial,
+        encode_entry(serial_number, revocation.time, revocation.reason),
     )
 
 
@@ -136,7 +140,7 @@ async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: s
         return []
     if find_revocation_signer(engine, ca_id) is None:
         return [_NO_CRL_SIGNER_WARNING]
-    error = await catch_external_failure(engine, ca_id, publish_if_pending(engine, ca_id, key))
+    error = await catch_external_key_error(engine, ca_id, publish_if_pending(engine, ca_id, key))
     return (
         []
         if error is None

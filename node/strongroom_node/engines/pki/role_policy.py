@@ -24,7 +24,7 @@ from strongroom_node.engines.pki.x509.name_syntax import (
     parse_name,
     to_ascii,
 )
-from strongroom_node.engines.pki.x509.template import NO_VALIDITY, ApprovedRequest
+from strongroom_node.engines.pki.x509.template import PLACEHOLDER_VALIDITY, ApprovedRequest
 from strongroom_node.engines.pki.x509.validity import (
     IssuanceRejected,
     RuleViolation,
@@ -45,7 +45,7 @@ URI_BYTES_MAX: Final = 2048
 COMMON_NAME_CHARACTERS_MAX: Final = 64
 """Maximum length of a common name: ub-common-name in RFC 5280, appendix A.1."""
 
-REQUEST_CHARACTERS_MAX: Final = 64 << 10
+TOTAL_NAME_CHARACTERS_MAX: Final = 64 << 10
 """Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
 
 
@@ -60,7 +60,7 @@ _LOCALHOST_SUFFIXES: Final = tuple(f".{domain}" for domain in _LOCALHOST_DOMAINS
 
 _TOO_MANY_NAMES: Final = RuleViolation(
     f"a certificate can have at most {NAMES_MAX} names",
-    f"the names can have at most {REQUEST_CHARACTERS_MAX} characters in total",
+    f"the names can have at most {TOTAL_NAME_CHARACTERS_MAX} characters in total",
 )
 _NO_COMMON_NAME: Final = RuleViolation(
     'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
@@ -107,12 +107,12 @@ def evaluate_request(
     """
     if _exceeds_name_limits(request):
         return (_TOO_MANY_NAMES,)
-    rules_by_name: dict[str, str] = {}
+    violated_rule_by_name: dict[str, str] = {}
 
     def find_violation(name: str) -> str:
-        if name not in rules_by_name:  # the common name is often a host too
-            rules_by_name[name] = find_violated_rule(role, name, display_name)
-        return rules_by_name[name]
+        if name not in violated_rule_by_name:  # the common name is often also a DNS SAN
+            violated_rule_by_name[name] = find_violated_rule(role, name, display_name)
+        return violated_rule_by_name[name]
 
     candidate, warnings, malformed = _classify_names(role, request, find_violation)
     # Most certificates have only a common name and DNS SANs, so skip the rules for name types that are absent.
@@ -132,7 +132,7 @@ def evaluate_request(
         violations += _find_other_san_violations(role, request.other_sans)
         violations += _find_ip_san_violations(role, candidate.addresses, request.source)
         violations += _find_uri_san_violations(role, request)
-    validity = NO_VALIDITY
+    validity = PLACEHOLDER_VALIDITY
     try:
         validity = compute_validity(role, request.validity, limits, now)
     except IssuanceRejected as error:
@@ -158,7 +158,7 @@ def is_expensive(role: Role, request: CertificateRequest) -> bool:
         *request.user_ids,
     )
     text = "".join(names)
-    patterns = (
+    pattern_count = (
         len(role.allowed_domains)
         + len(role.allowed_uri_sans)
         + len(role.allowed_other_sans)
@@ -166,7 +166,7 @@ def is_expensive(role: Role, request: CertificateRequest) -> bool:
         + len(role.allowed_user_ids)
         + len(role.allowed_serial_numbers)
     )
-    if (len(names) + len(text) // 64) * (patterns + 1) > _INLINE_COMPARISONS_MAX:
+    if (len(names) + len(text) // 64) * (pattern_count + 1) > _INLINE_COMPARISONS_MAX:
         return True
     return len(text) > _INLINE_IDNA_CHARACTERS_MAX and not text.isascii()
 
@@ -175,7 +175,7 @@ def _exceeds_name_limits(request: CertificateRequest) -> bool:
     """Return whether the request exceeds the limits on names, beyond which comparisons would take too long."""
     names = (*request.names, *request.other_sans, *request.addresses, *request.uris, *request.user_ids)
     characters = len(request.common_name) + len(request.serial_number) + sum(map(len, names))
-    return len(names) > NAMES_MAX or characters > REQUEST_CHARACTERS_MAX
+    return len(names) > NAMES_MAX or characters > TOTAL_NAME_CHARACTERS_MAX
 
 
 def _classify_names(

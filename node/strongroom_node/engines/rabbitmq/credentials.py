@@ -26,7 +26,7 @@ IN_FLIGHT_SECONDS_MAX: Final = 15.0
 """How long revocation waits for a creation request that may be in flight. The request timeout is 10 seconds."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""Delay before revocation runs a second time, because RabbitMQ cannot time out a request that a node sends late."""
+"""Delay before a second revocation. A delayed creation request may still reach RabbitMQ after the first one."""
 
 
 async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | None:

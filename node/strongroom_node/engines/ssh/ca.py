@@ -59,7 +59,7 @@ def _should_generate_key(request: Request) -> bool:
 
 
 async def create_stored_ca(engine: SSHEngine, request: Request) -> StoredCA:
-    """Generate, import or pin the key that a request with `KEY_FIELDS` describes."""
+    """Build an issuer record from a request's `KEY_FIELDS`: generate or import a key, or refer to an external key."""
     private_text, public_text = str(request.get("private_key", "")), str(request.get("public_key", ""))
     if _should_generate_key(request):
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
@@ -94,7 +94,7 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
             check_issuer_limit(tx)
         put_default_issuer(tx, stored)
     await tx.commit()
-    is_explicit_import = request.has("generate_signing_key") and not is_generated  # only this is a 204 in Vault
+    is_explicit_import = request.has("generate_signing_key") and not is_generated  # Vault returns 204 only here
     return None if is_explicit_import else Response(data={"public_key": stored.public})
 
 

@@ -38,7 +38,7 @@ class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     inherited_id: str = ""
     """The ID that the issuer had in OpenBao before a takeover."""
     external_key_ref: str = ""
-    """Set if the key stays in an HSM or a KMS. `private` is then empty, and `public` pins the key."""
+    """Set if the key stays in an HSM or a KMS. `private` is then empty, and the key must match `public`."""
 
     @property
     def id(self) -> str:
@@ -167,7 +167,7 @@ def check_issuer_limit(tx: Transaction) -> None:
         raise BadRequest(f"a mount can have at most {ISSUERS_MAX} issuers: delete an unused issuer first")
 
 
-def require_issuer_format(view: StorageView) -> None:
+def require_multi_issuer_support(view: StorageView) -> None:
     """Raise BadRequest while a node of the cluster would ignore `issuer_ref` and sign with the default issuer."""
     if not view.is_format_readable(_MULTIPLE_ISSUERS_FORMAT):
         raise BadRequest(

@@ -21,7 +21,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     put_default_issuer,
     put_issuer,
     require_issuer,
-    require_issuer_format,
+    require_multi_issuer_support,
     require_same_external_key_ref,
 )
 from strongroom_node.sdk.errors import BadRequest
@@ -51,7 +51,7 @@ def _describe_issuer(stored: StoredCA) -> dict[str, Any]:
     return {"issuer_id": stored.id, "issuer_name": stored.name, "public_key": stored.public, **external_key_fields}
 
 
-async def _warn_about_roles(engine: SSHEngine, response: Response, *references: str) -> None:
+async def _warn_about_dangling_issuer_refs(engine: SSHEngine, response: Response, *references: str) -> None:
     """Warn about the roles that can no longer sign, because these references no longer resolve."""
     roles = (await ROLES.load_all(engine.view)).values()
     used_references = [role.issuer_ref for role in roles if isinstance(role, SigningRole)]
@@ -65,7 +65,7 @@ async def _warn_about_roles(engine: SSHEngine, response: Response, *references: 
 
 async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import an issuer. The first issuer of a mount becomes the default."""
-    require_issuer_format(engine.view)
+    require_multi_issuer_support(engine.view)
     stored = await create_stored_ca(engine, request)
     with engine.view.transaction() as tx:
         name = validate_issuer_name(tx, request.get("issuer_name", "").strip())
@@ -113,7 +113,7 @@ async def read_public_key_file(engine: SSHEngine, request: Request) -> Response 
 
 async def rename_issuer(engine: SSHEngine, request: Request) -> Response | None:
     """Set an issuer's name, or remove it if the request has none."""
-    require_issuer_format(engine.view)
+    require_multi_issuer_support(engine.view)
     name = request.get("issuer_name", "").strip()
     if request.has("issuer_name") and not name:
         raise BadRequest("expected non-empty issuer name")
@@ -124,7 +124,7 @@ async def rename_issuer(engine: SSHEngine, request: Request) -> Response | None:
     await tx.commit()
     response = Response(data=_describe_issuer(after))
     if before.name not in {"", name}:
-        await _warn_about_roles(engine, response, before.name)
+        await _warn_about_dangling_issuer_refs(engine, response, before.name)
     return response
 
 
@@ -143,7 +143,7 @@ async def delete_issuer(engine: SSHEngine, request: Request) -> Response | None:
     if key == CA.prefix:
         response.warn(f"Issuer {issuer.id} was the default issuer. Select another one with config/issuers.")
         references.append(DEFAULT_REFERENCE)
-    await _warn_about_roles(engine, response, *references)
+    await _warn_about_dangling_issuer_refs(engine, response, *references)
     return response if response.warnings else None
 
 

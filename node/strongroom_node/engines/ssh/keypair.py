@@ -121,11 +121,11 @@ def check_key_length(key: PublicKey, allowed: Mapping[str, tuple[int, ...]]) -> 
     if not isinstance(key, ed25519.Ed25519PublicKey):
         key_type, bits = "rsa" if isinstance(key, rsa.RSAPublicKey) else "ec", key.key_size
     sizes: set[int] = set()
-    for name, numbers in allowed.items():
-        if _KEY_TYPES_BY_NAME.get(name) == (key_type, bits) and numbers:
+    for name, allowed_bits in allowed.items():
+        if _KEY_TYPES_BY_NAME.get(name) == (key_type, bits) and allowed_bits:
             sizes.add(bits)
         elif _KEY_TYPES_BY_NAME.get(name) == (key_type, 0):
-            sizes.update(numbers)
+            sizes.update(allowed_bits)
     if allowed and not sizes:
         raise BadRequest(f"public_key failed to meet the key requirements: key of type {key_type} is not allowed")
     if allowed and bits not in sizes:

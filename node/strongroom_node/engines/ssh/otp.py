@@ -1,4 +1,4 @@
-"""One-time passwords (OTPs): generated for one user on one host, and verified by the helper on that host."""
+"""One-time passwords (OTPs): generated for one user on one host, and verified by vault-ssh-helper on that host."""
 
 import asyncio
 import hashlib
@@ -31,7 +31,7 @@ _TIMESTAMPED_OTP: Final = re.compile("([0-9a-f]{8})-([0-9a-f]{4})-7")
 _OTP_CHARACTERS_MAX: Final = 64
 """Maximum length of an OTP that an unauthenticated client may submit. Generated OTPs are UUIDs of 36 characters."""
 _ECHO: Final = ("verify-echo-request", "verify-echo-response")
-"""The request and response with which the helper tests its connection to the server."""
+"""The request and response with which vault-ssh-helper tests its connection to the server."""
 
 
 class OTPRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,7 +103,7 @@ def build_otp_path(password: str) -> str:
 
 
 def put_otp(tx: Transaction, path: str, record: OTPRecord) -> None:
-    """Store an OTP's record. Its lease must name the same path."""
+    """Store an OTP's record. The OTP's lease must store the same path, so that revocation deletes the record."""
     tx.put(path, _encode(record))
 
 

@@ -15,7 +15,7 @@ from strongroom_node.engines.ssh.engine import (
     get_key_type,
     split_comma_list,
 )
-from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_issuer_format
+from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_multi_issuer_support
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
@@ -103,7 +103,7 @@ def validate_otp_role(role: OTPRole) -> OTPRole:
 async def write_role(engine: SSHEngine, request: Request) -> Response | None:
     """Create or replace a role."""
     if request.get("issuer_ref") not in {"", DEFAULT_REFERENCE}:
-        require_issuer_format(engine.view)
+        require_multi_issuer_support(engine.view)
     await ROLES.change(engine, request, _build_role)
     return None
 
@@ -115,7 +115,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
     return data
 
 
-async def list_names(engine: SSHEngine, request: Request) -> Response | None:
+async def list_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles with their key types and issuers."""
     names = ROLES.names(engine.view, *request.page)
     named_roles = ((name, engine.get_role(name)) async for name in pace(names))
@@ -178,7 +178,7 @@ _LIST_PATH, _ROLE_PATH = ROLES.paths(
     fields=_FIELDS,
     describe=_describe_role,
     build_record=_build_role,
-    list=list_names,
+    list=list_roles,
     help="Create, read and delete roles.",
     list_help="List the names of roles.",
     topics={

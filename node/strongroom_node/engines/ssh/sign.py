@@ -105,7 +105,7 @@ async def _sign_with_issuer(engine: SSHEngine, issuer: Issuer, template: SSHCert
 
 
 def _check_request_size(request: Request) -> None:
-    """Reject an oversized request before each of its names is compared with each name that the role allows."""
+    """Reject an oversized request early, because checking it against the role's allow lists takes quadratic time."""
     options = (*request.get("critical_options", {}).items(), *request.get("extensions", {}).items())
     texts = (request.get("valid_principals", ""), *(text for option in options for text in option))
     if sum(map(len, texts)) > TEXT_BYTES_MAX:

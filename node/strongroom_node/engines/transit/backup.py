@@ -14,7 +14,7 @@ from strongroom_node.engines.transit.engine import (
     load_version_record,
     put_version,
 )
-from strongroom_node.engines.transit.record import BackupStamp, TransitKey
+from strongroom_node.engines.transit.record import BackupInfo, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
@@ -48,7 +48,7 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
             raise BadRequestAs500("exporting is disallowed on the policy")
         if not before.plaintext_backup:
             raise BadRequestAs500("plaintext backup is disallowed on the policy")
-        key = msgspec.structs.replace(before, backup_info=BackupStamp(engine.now(), before.latest_version))
+        key = msgspec.structs.replace(before, backup_info=BackupInfo(engine.now(), before.latest_version))
         KEYS.put(tx, name, before, key)
         version_records = [
             load_version_record(tx, key, version_number)
@@ -96,7 +96,7 @@ async def store_restored_key(
     if not is_name(name):
         raise BadRequest(f"{_RESTORE_ERROR_PREFIX}the key name is missing or invalid")
     engine.check_all_nodes_support_key_type(key.key_type)
-    changes: dict[str, Any] = {"id": generate_key_id(), "restore_info": BackupStamp(engine.now(), key.latest_version)}
+    changes: dict[str, Any] = {"id": generate_key_id(), "restore_info": BackupInfo(engine.now(), key.latest_version)}
     restored_key: TransitKey = msgspec.structs.replace(key, **changes)
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)

@@ -15,7 +15,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 ITEMS_MAX: Final = 10_000
-"""Maximum items per batch. The listener's JSON limits are sized for it; with RSA-4096 it takes 30 s on one thread."""
+"""Maximum items per batch. The listener's JSON limits allow this many. With RSA-4096, they take 30 s on one thread."""
 
 EXTERNAL_ITEMS_MAX: Final = 1000
 """Maximum items per batch for an external key. They go to the HSM one at a time, so other requests are not starved."""
@@ -73,7 +73,7 @@ def parse_items(request: Request, item_type: type[T]) -> list[T]:
         raise BadRequest("failed to parse batch input: source data must be an array or slice")
     if not raw_items:
         raise BadRequest("missing batch input to process")
-    list_type = list[item_type]  # type: ignore[valid-type]  # a type made of an argument
+    list_type = list[item_type]  # type: ignore[valid-type]  # the item type is known only at run time
     try:
         return msgspec.convert(raw_items, list_type)
     except msgspec.ValidationError:

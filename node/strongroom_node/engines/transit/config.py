@@ -36,8 +36,8 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
     }
     if "auto_rotate_period" in request.fields:
         changes["auto_rotate_period"] = record.validate_rotation_period(request.fields["auto_rotate_period"])
-    is_minimum_raised = changes.get("min_decryption_version") == 0
-    if is_minimum_raised:
+    is_minimum_forced_to_one = changes.get("min_decryption_version") == 0
+    if is_minimum_forced_to_one:
         changes["min_decryption_version"] = 1
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
@@ -48,7 +48,7 @@ async def configure(engine: TransitEngine, request: Request) -> Response | None:
             KEYS.put(tx, name, before, after)
     await tx.commit()
     response = Response(data=describe_key(engine, name, after))
-    if is_minimum_raised:
+    if is_minimum_forced_to_one:
         response.warn(_MIN_VERSION_WARNING)
     return response
 
@@ -57,14 +57,14 @@ async def rotate(engine: TransitEngine, request: Request) -> Response | None:
     """Add a key version, which becomes the default for encryption and signing."""
     name = validate_name(request.fields["name"])
     key = engine.require_usable_key(name, "key not found")
-    record.rotate_key(key, engine.now())
-    stored = await engine.generate_material(key.key_type, key.key_size, request.get("external_key_ref", ""))
+    record.rotate_key(key, engine.now())  # a dry run, to fail before generating a key
+    version_record = await engine.generate_material(key.key_type, key.key_size, request.get("external_key_ref", ""))
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id:
             raise BadRequest("key not found")
         after = record.rotate_key(record.require_not_soft_deleted(before), engine.now())
-        put_new_version(tx, name, before, after, stored)
+        put_new_version(tx, name, before, after, version_record)
     await tx.commit()
     return Response(data=describe_key(engine, name, after))
 
@@ -108,7 +108,7 @@ async def read_cache_config(engine: TransitEngine, _request: Request) -> Respons
 async def write_cache_config(engine: TransitEngine, request: Request) -> Response | None:
     """Store the cache size, only so that clients can read it back.
 
-    Every cached key is validated against the store when it is used.
+    The size has no effect: the caches have their own limit, and validate each key against the store when it is used.
     """
     size = int(request.get("size", 0))
     if size < 0 or 0 < size < CACHE_SIZE_MIN:

@@ -25,7 +25,7 @@ from strongroom_node.engines.transit.batch import (
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import (
-    ASSOCIATED_DATA_INVALID,
+    ASSOCIATED_DATA_ERROR_PREFIX,
     ITEM_FIELDS,
     KEY_NOT_FOUND,
     PADDING_FIELD,
@@ -59,7 +59,7 @@ class DecryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
     encrypt_padding_scheme: str | None = None
 
 
-class DecryptionSource(msgspec.Struct, frozen=True):
+class ParsedCiphertext(msgspec.Struct, frozen=True):
     """The key version that produced a ciphertext, and the ciphertext's base64 body."""
 
     key: TransitKey
@@ -95,7 +95,7 @@ class ExternalDecryptor:
             raise BadRequest(_MISSING_CIPHERTEXT)
         version_number, body = split_versioned(item.ciphertext, "ciphertext")
         _check_decryption_version(self._key, version_number)
-        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID)
+        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_DATA_ERROR_PREFIX)
         version = self._encryptor.open_version(version_number)
         return await version.decrypt(_decode_ciphertext(body), associated_data, padding), associated_data
 
@@ -122,22 +122,22 @@ def _get_decryption_version(engine: TransitEngine, key: TransitKey, version_numb
 
 def _parse_ciphertext_and_find_version(
     get_version: Callable[[int], KeyVersion], key: TransitKey, item: DecryptItem
-) -> DecryptionSource:
+) -> ParsedCiphertext:
     """Parse a ciphertext and look up its key version with `get_version`. Raises BadRequest."""
     if not item.ciphertext:
         raise BadRequest(_MISSING_CIPHERTEXT)
     if not key.key_type.encrypts:
         raise BadRequest(f"message decryption not supported for key type {key.type}")
     version_number, body = split_versioned(item.ciphertext, "ciphertext")
-    return DecryptionSource(key, get_version(version_number), body)
+    return ParsedCiphertext(key, get_version(version_number), body)
 
 
-def _decrypt_item(item: DecryptItem, source: DecryptionSource) -> Result:
+def _decrypt_item(item: DecryptItem, ciphertext: ParsedCiphertext) -> Result:
     context = decode_base64_field(item.context) if item.context else b""
     associated_data = (
-        decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID) if item.associated_data else b""
+        decode_base64_field(item.associated_data, ASSOCIATED_DATA_ERROR_PREFIX) if item.associated_data else b""
     )
-    return {"plaintext": encode_json_base64(source.decrypt(context, associated_data, item.padding_scheme))}
+    return {"plaintext": encode_json_base64(ciphertext.decrypt(context, associated_data, item.padding_scheme))}
 
 
 def _build_decrypt_error(message: str) -> Result:
@@ -195,13 +195,13 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
     return build_batch_response_with_status(request, results, failure_count)
 
 
-def _rewrap_item(item: DecryptItem, source_and_target: tuple[DecryptionSource, EncryptionTarget]) -> Result:
-    source, target = source_and_target
+def _rewrap_item(item: DecryptItem, ciphertext_and_target: tuple[ParsedCiphertext, EncryptionTarget]) -> Result:
+    ciphertext, target = ciphertext_and_target
     context, associated_data = (
         decode_base64_field(item.context),
-        decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID),
+        decode_base64_field(item.associated_data, ASSOCIATED_DATA_ERROR_PREFIX),
     )
-    plaintext = source.decrypt(context, associated_data, item.decrypt_padding_scheme)
+    plaintext = ciphertext.decrypt(context, associated_data, item.decrypt_padding_scheme)
     return target.encrypt(plaintext, context, associated_data, item.encrypt_padding_scheme)
 
 
@@ -221,7 +221,7 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     is_slow = key.key_type.is_rsa
     get_version = cache(partial(_get_decryption_version, engine, key))
 
-    def prepare(item: DecryptItem) -> tuple[DecryptionSource, EncryptionTarget]:
+    def prepare(item: DecryptItem) -> tuple[ParsedCiphertext, EncryptionTarget]:
         return _parse_ciphertext_and_find_version(get_version, key, item), resolve_encryption_version(
             engine, key, item.key_version
         )

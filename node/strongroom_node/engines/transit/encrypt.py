@@ -40,7 +40,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 KEY_NOT_FOUND: Final = "encryption key not found"
 _DATA_KEY_BITS: Final = frozenset({128, 256, 512})
-ASSOCIATED_DATA_INVALID: Final = "unable to get associated_data: "
+ASSOCIATED_DATA_ERROR_PREFIX: Final = "unable to get associated_data: "
 
 
 class EncryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
@@ -84,7 +84,7 @@ def encrypt_item(item: EncryptItem, target: EncryptionTarget) -> Result:
     return target.encrypt(
         decode_base64_field(item.plaintext),
         decode_base64_field(item.context) if item.context else b"",
-        decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID) if item.associated_data else b"",
+        decode_base64_field(item.associated_data, ASSOCIATED_DATA_ERROR_PREFIX) if item.associated_data else b"",
         item.padding_scheme,
     )
 
@@ -109,7 +109,7 @@ class ExternalEncryptor:
 
     async def encrypt_item(self, item: EncryptItem) -> Result:
         """Encrypt one item and return its result."""
-        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_DATA_INVALID)
+        associated_data = decode_base64_field(item.associated_data, ASSOCIATED_DATA_ERROR_PREFIX)
         return await self.encrypt(
             item.key_version, decode_base64_field(item.plaintext), associated_data, item.padding_scheme
         )
@@ -197,7 +197,7 @@ async def generate_data_key(engine: TransitEngine, request: Request) -> Response
     if output_type not in {"plaintext", "wrapped"}:
         raise BadRequest("Invalid path, must be 'plaintext' or 'wrapped'")
     context = decode_base64_field(request.get("context"), "failed to decode context: ")
-    associated_data = decode_base64_field(request.get("associated_data"), ASSOCIATED_DATA_INVALID)
+    associated_data = decode_base64_field(request.get("associated_data"), ASSOCIATED_DATA_ERROR_PREFIX)
     bits = int(request.get("bits", 256))
     if bits not in _DATA_KEY_BITS:
         raise BadRequest("invalid bit length")

@@ -19,7 +19,7 @@ VERSIONS: Final = "version/"
 ROTATION_INDEX: Final = "due/"
 """Index of automatic rotations, ordered by time: `due/<microseconds, 16 hexadecimal digits>/<name>`."""
 
-_ID_CHARACTERS: Final = 20  # 119 bits: no two keys share a prefix, even if one is recreated under the same name.
+_ID_CHARACTERS: Final = 20  # 119 bits: each key gets a unique storage prefix, even if its name is reused.
 
 
 def _update_index_and_versions(tx: Transaction, name: str, before: TransitKey | None, after: TransitKey | None) -> None:
@@ -120,17 +120,17 @@ def _decode_version(packed: bytes | None) -> VersionRecord:
     return versions.decode(packed)
 
 
-def put_version(tx: Transaction, key: TransitKey, version_number: int, stored: VersionRecord) -> None:
+def put_version(tx: Transaction, key: TransitKey, version_number: int, version_record: VersionRecord) -> None:
     """Write the material of one version."""
-    tx.put(f"{VERSIONS}{key.id}/{version_number}", versions.encode(stored))
+    tx.put(f"{VERSIONS}{key.id}/{version_number}", versions.encode(version_record))
 
 
 def put_new_version(
-    tx: Transaction, name: str, before: TransitKey | None, after: TransitKey, stored: VersionRecord
+    tx: Transaction, name: str, before: TransitKey | None, after: TransitKey, version_record: VersionRecord
 ) -> None:
     """Write the updated key record together with its new latest version."""
     KEYS.put(tx, name, before, after)
-    put_version(tx, after, after.latest_version, stored)
+    put_version(tx, after, after.latest_version, version_record)
 
 
 def delete_versions(tx: Transaction, key: TransitKey, version_numbers: range) -> None:

@@ -36,7 +36,7 @@ from strongroom_node.engines.transit.record import (
     HKDF,
     VERSION_NUMBER_MAX,
     VERSIONS_MAX,
-    BackupStamp,
+    BackupInfo,
     TransitKey,
 )
 from strongroom_node.engines.transit.wrapping import check_key_type
@@ -70,7 +70,7 @@ TYPE_NUMBERS: Final = {
     "mldsa-87": 14,
     "external-key": 10000,
 }
-"""OpenBao's key type numbers. Vault's are the same up to 9; its 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
+"""OpenBao's key type numbers. Vault's match up to 9. In Vault, 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
 _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
 _VAULT_HMAC_NUMBER: Final = 11
 
@@ -107,11 +107,13 @@ _CONVERGENT_VERSION: Final = 3
 def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, for_openbao: bool = False) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup for Vault or for OpenBao."""
     entries = [_encode_version(key, key.first_version + index, version) for index, version in enumerate(stored)]
-    readable = range(max(key.first_version, key.min_decryption_version), key.latest_version + 1)
+    decryptable_versions = range(max(key.first_version, key.min_decryption_version), key.latest_version + 1)
     policy: dict[str, Any] = {
         "name": name,
         **({"key_size": key.key_size} if key.key_size else {}),
-        "keys": {str(version_number): entries[version_number - key.first_version] for version_number in readable},
+        "keys": {
+            str(version_number): entries[version_number - key.first_version] for version_number in decryptable_versions
+        },
         "derived": key.derived,
         "kdf": _KDFS.index(key.kdf) if key.derived else 0,
         "convergent_encryption": key.convergent,
@@ -125,8 +127,8 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
         "deletion_allowed": key.deletion_allowed,
         "convergent_version": -1 if key.convergent else 0,
         **_encode_type(key.key_type, for_openbao=for_openbao),
-        "backup_info": _encode_stamp(key.backup_info),
-        "restore_info": _encode_stamp(key.restore_info),
+        "backup_info": _encode_backup_info(key.backup_info),
+        "restore_info": _encode_backup_info(key.restore_info),
         "allow_plaintext_backup": key.plaintext_backup,
         "version_template": "",
         "storage_prefix": "",
@@ -143,8 +145,9 @@ def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, fo
 def _encode_type(key_type: KeyType, *, for_openbao: bool) -> dict[str, int]:
     """Return the fields that identify a key type.
 
-    Earlier releases would restore Vault's number for HMAC as a cipher. They read only `type`, whereas Go matches names
-    in any case and keeps the last value, so only Vault reads `Type`.
+    Our earlier releases would interpret Vault's type number for HMAC as a cipher, so `type` holds OpenBao's number
+    and `Type` holds Vault's. Those releases read only `type`. Vault uses `Type`, because Go matches JSON field names
+    case-insensitively and keeps the last value.
     """
     fields = {"type": TYPE_NUMBERS[key_type.name]}
     if key_type.family is KeyFamily.HMAC and not for_openbao:
@@ -152,8 +155,8 @@ def _encode_type(key_type: KeyType, *, for_openbao: bool) -> dict[str, int]:
     return fields
 
 
-def _encode_stamp(stamp: BackupStamp | None) -> dict[str, Any] | None:
-    return None if stamp is None else {"time": format_micros(stamp.time), "version": stamp.version}
+def _encode_backup_info(info: BackupInfo | None) -> dict[str, Any] | None:
+    return None if info is None else {"time": format_micros(info.time), "version": info.version}
 
 
 def _encode_version(key: TransitKey, version_number: int, stored: VersionRecord) -> dict[str, Any]:
@@ -255,8 +258,8 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
             _require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS_PER_SECOND
         ),
         key_size=len(stored[-1].secret) if key_type.family is KeyFamily.HMAC else 0,
-        backup_info=_parse_backup_stamp(policy.get("backup_info")),
-        restore_info=_parse_backup_stamp(policy.get("restore_info")),
+        backup_info=_parse_backup_info(policy.get("backup_info")),
+        restore_info=_parse_backup_info(policy.get("restore_info")),
     )
     settings = {
         "min_decryption_version": _require_int(policy.get("min_decryption_version", 1)),
@@ -285,7 +288,7 @@ def _read_type(policy: dict[str, Any]) -> KeyType:
 def _find_entry(
     policy: dict[str, Any], archive: list[dict[str, Any]], archive_min_version: int, version_number: int
 ) -> dict[str, Any]:
-    """Return a version's entry from the keys in use, or else from the archive, which has all versions."""
+    """Return a version's entry from the policy's `keys`, or else from the archive, which has all versions."""
     index = version_number - archive_min_version
     entry = archive[index] if 0 <= index < len(archive) else None
     resolved = policy["keys"].get(str(version_number)) or entry
@@ -452,10 +455,10 @@ def _read_time(text: str) -> int:
     return max(0, int(seconds) * MICROSECONDS + parsed.microsecond)
 
 
-def _parse_backup_stamp(value: object) -> BackupStamp | None:
+def _parse_backup_info(value: object) -> BackupInfo | None:
     if not isinstance(value, dict):
         return None
-    return BackupStamp(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), VERSION_NUMBER_MAX)))
+    return BackupInfo(_read_time(str(value["time"])), max(0, min(_require_int(value["version"]), VERSION_NUMBER_MAX)))
 
 
 __all__ = ["POLICY_FIELDS", "TYPE_NUMBERS", "VERSION_FIELDS", "decode_backup", "encode_backup", "parse_policy"]

@@ -61,12 +61,12 @@ async def _read_imported_version(engine: TransitEngine, request: Request, key_ty
     wrapping_key = get_wrapping_key(engine)
     if wrapping_key is None:
         raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
-    stored = await engine.system.run_blocking(
+    version_record = await engine.system.run_blocking(
         lambda: parse_key_material(key_type, unwrap_key(wrapping_key, blob, algorithm))
     )
-    if public and parse_public_key(key_type, public).public != stored.public:
+    if public and parse_public_key(key_type, public).public != version_record.public:
         raise BadRequest("public_key does not match the key in ciphertext")
-    return stored
+    return version_record
 
 
 async def import_key(engine: TransitEngine, request: Request) -> Response | None:
@@ -84,8 +84,8 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         raise BadRequest(
             "the import path cannot be used with an existing key; use import-version to rotate an existing imported key"
         )
-    stored = await _read_imported_version(engine, request, key_type)
-    if derived and not stored.secret:
+    version_record = await _read_imported_version(engine, request, key_type)
+    if derived and not version_record.secret:
         raise BadRequest("a derived key cannot be imported as a public key only")
     key = TransitKey(
         id=generate_key_id(),
@@ -99,19 +99,19 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         imported=True,
         allow_rotation=allow_rotation,
         auto_rotate_period=auto_rotate_period,
-        key_size=len(stored.secret) if key_type.family is KeyFamily.HMAC else 0,
+        key_size=len(version_record.secret) if key_type.family is KeyFamily.HMAC else 0,
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     )
-    await _store_new_key(engine, name, key, stored)
+    await _store_new_key(engine, name, key, version_record)
     warnings = list_type_warnings(request, key_type)
     return Response(warnings=warnings) if warnings else None
 
 
-async def _store_new_key(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
+async def _store_new_key(engine: TransitEngine, name: str, key: TransitKey, version_record: VersionRecord) -> None:
     with engine.view.transaction() as tx:
         if KEYS.get(tx, name) is not None:
             raise BadRequest(f"a key named {name} was created concurrently")
-        put_new_version(tx, name, None, key, stored)
+        put_new_version(tx, name, None, key, version_record)
     await tx.commit()
 
 
@@ -123,17 +123,17 @@ async def import_version(engine: TransitEngine, request: Request) -> Response | 
         raise BadRequest(f"no key found with name {name}; to import a new key, use the import/ endpoint")
     if not key.imported:
         raise BadRequest(_NOT_IMPORTED)
-    stored = await _read_imported_version(engine, request, key.key_type)
-    if key.derived and not stored.secret:
+    version_record = await _read_imported_version(engine, request, key.key_type)
+    if key.derived and not version_record.secret:
         raise BadRequest("a derived key cannot be imported as a public key only")
     if "version" in request.fields:
-        await _add_private_key(engine, name, key, int(request.fields["version"]), stored)
+        await _add_private_key(engine, name, key, int(request.fields["version"]), version_record)
     else:
-        await _add_version(engine, name, key, stored)
+        await _add_version(engine, name, key, version_record)
     return None
 
 
-async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored: VersionRecord) -> None:
+async def _add_version(engine: TransitEngine, name: str, key: TransitKey, version_record: VersionRecord) -> None:
     """Add a version to an imported key, unless the key has been replaced since it was read.
 
     If the latest version has only the matching public key, the private key is added to that version instead.
@@ -143,12 +143,14 @@ async def _add_version(engine: TransitEngine, name: str, key: TransitKey, stored
         if before is None or before.id != key.id or not before.imported:
             raise BadRequest(_NOT_IMPORTED)
         latest = load_version_record(tx, before, before.latest_version)
-        if stored.secret and not latest.secret and stored.public == latest.public:
-            put_version(tx, before, before.latest_version, msgspec.structs.replace(latest, secret=stored.secret))
+        if version_record.secret and not latest.secret and version_record.public == latest.public:
+            put_version(
+                tx, before, before.latest_version, msgspec.structs.replace(latest, secret=version_record.secret)
+            )
         else:
-            changes: dict[str, Any] = {"key_size": len(stored.secret)} if before.key_size else {}
+            changes: dict[str, Any] = {"key_size": len(version_record.secret)} if before.key_size else {}
             after = msgspec.structs.replace(record.append_version(before, engine.now()), **changes)
-            put_new_version(tx, name, before, after, stored)
+            put_new_version(tx, name, before, after, version_record)
     await tx.commit()
 
 
@@ -160,12 +162,12 @@ async def _add_private_key(
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id or not before.first_version <= version_number <= before.latest_version:
             raise BadRequest("no such key version")
-        stored = load_version_record(tx, before, version_number)
-        if stored.secret:
+        version_record = load_version_record(tx, before, version_number)
+        if version_record.secret:
             raise BadRequest("private key imported, key version cannot be updated")
-        if not imported_version.secret or imported_version.public != stored.public:
+        if not imported_version.secret or imported_version.public != version_record.public:
             raise BadRequest("the private key does not match the public key of this version")
-        put_version(tx, before, version_number, msgspec.structs.replace(stored, secret=imported_version.secret))
+        put_version(tx, before, version_number, msgspec.structs.replace(version_record, secret=imported_version.secret))
     await tx.commit()
 
 
@@ -192,15 +194,17 @@ async def derive_ecdh_key(engine: TransitEngine, request: Request) -> Response |
     version = cast("ECDSAVersion", engine.get_version(base, version_number))
     peer = _read_peer_key(peer_text, base.key_type)
     shared_secret = await engine.system.run_blocking(partial(version.compute_shared_secret, peer))
-    stored = versions.build_symmetric_record(key_type, derive_key_bytes(HKDF, shared_secret, b"", key_type.key_bytes))
+    version_record = versions.build_symmetric_record(
+        key_type, derive_key_bytes(HKDF, shared_secret, b"", key_type.key_bytes)
+    )
     key = engine.get_key(name)
     if key is None:
         new_key = TransitKey(id=generate_key_id(), type=key_type.name, creation_times=(engine.now(),), imported=True)
-        await _store_new_key(engine, name, new_key, stored)
+        await _store_new_key(engine, name, new_key, version_record)
     elif key.type != key_type.name:
         raise BadRequest(f"key {name} is of type {key.type}, not {key_type.name}")
     else:
-        await _add_version(engine, name, key, stored)
+        await _add_version(engine, name, key, version_record)
     return None
 
 

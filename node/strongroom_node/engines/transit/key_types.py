@@ -55,7 +55,7 @@ class KeyType:
     encrypts: bool = False
     """True if keys of this type encrypt and decrypt."""
     signs: bool = False
-    """True if keys of this type sign and verify. Exactly these types have a public key."""
+    """True if keys of this type sign and verify. These are also the only types with a public key."""
     derives: bool = False
     """True if keys of this type support derivation from a context."""
     is_external: bool = False

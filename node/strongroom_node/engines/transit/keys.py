@@ -28,7 +28,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-CONTEXT_INVALID: Final = "failed to base64-decode context: "
+CONTEXT_ERROR_PREFIX: Final = "failed to base64-decode context: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +43,7 @@ class KeySettings:
     auto_rotate_period: int = 0
     key_size: int = 0
     has_vault_type_name: bool = False
+    """True if the type was requested as `ml-dsa`, Vault's name for all ML-DSA types."""
     external_key_ref: str = ""
 
     def validate(self) -> "KeySettings":
@@ -110,12 +111,12 @@ def list_type_warnings(request: Request, key_type: KeyType) -> list[str]:
 async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
     """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
-    stored = await engine.generate_material(settings.key_type, settings.key_size, settings.external_key_ref)
+    version_record = await engine.generate_material(settings.key_type, settings.key_size, settings.external_key_ref)
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
             key = settings.build_key(engine.now())
-            put_new_version(tx, name, None, key, stored)
+            put_new_version(tx, name, None, key, version_record)
         else:
             KEYS.put(tx, name, key, key)  # a concurrent request created it; it must be durable before it is used
     await tx.commit()
@@ -156,9 +157,9 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
         data["convergent_encryption"] = key.convergent
         if key.convergent:
             data["convergent_encryption_version"] = -1
-    for stamp, label in ((key.backup_info, "backup_info"), (key.restore_info, "restore_info")):
-        if stamp is not None:
-            data[label] = {"time": format_micros(stamp.time), "version": stamp.version}
+    for info, label in ((key.backup_info, "backup_info"), (key.restore_info, "restore_info")):
+        if info is not None:
+            data[label] = {"time": format_micros(info.time), "version": info.version}
     if key_type.family is KeyFamily.HMAC:
         data["key_size"] = key.key_size
     else:
@@ -189,7 +190,7 @@ def _describe_version(engine: TransitEngine, key: TransitKey, version_number: in
 
 async def read(engine: TransitEngine, request: Request) -> Response | None:
     """Return the settings and versions of a key."""
-    context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
+    context = decode_base64_field(request.get("context"), CONTEXT_ERROR_PREFIX)
     name = request.fields["name"]
     key = engine.get_key(name)
     return None if key is None else Response(data=describe_key(engine, name, key, context))
@@ -212,7 +213,7 @@ async def create(engine: TransitEngine, request: Request) -> Response | None:
         external_key_ref=request.get("external_key_ref", ""),
         has_vault_type_name=request.get("type") == VAULT_MLDSA_TYPE,
     ).validate()
-    context = decode_base64_field(request.get("context"), CONTEXT_INVALID)
+    context = decode_base64_field(request.get("context"), CONTEXT_ERROR_PREFIX)
     warnings = list_type_warnings(request, key_type)
     if key is None:
         key = await get_or_create_key(engine, name, settings)

@@ -31,7 +31,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-INPUT_INVALID: Final = "unable to decode input as base64: "
+INPUT_ERROR_PREFIX: Final = "unable to decode input as base64: "
 _MISSING_INPUT: Final = "missing input for HMAC"
 
 
@@ -53,7 +53,8 @@ def parse_mac_algorithm(request: Request, *names: str) -> str:
 def _generate_mac(version: KeyVersion, version_number: int, algorithm: str, text: str) -> Result:
     return {
         "hmac": join_versioned(
-            version_number, encode_base64(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)))
+            version_number,
+            encode_base64(version.compute_hmac(algorithm, decode_base64_field(text, INPUT_ERROR_PREFIX))),
         )
     }
 
@@ -62,7 +63,7 @@ def _verify_mac(version: KeyVersion, algorithm: str, text: str | None, body: str
     provided_mac = decode_base64_field(body, "unable to decode verification HMAC as base64: ")
     return {
         "valid": hmac.compare_digest(
-            version.compute_hmac(algorithm, decode_base64_field(text, INPUT_INVALID)), provided_mac
+            version.compute_hmac(algorithm, decode_base64_field(text, INPUT_ERROR_PREFIX)), provided_mac
         )
     }
 

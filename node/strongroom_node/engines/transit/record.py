@@ -20,12 +20,12 @@ VERSIONS_MAX: Final = 10_000
 """Maximum versions per key: more than a year of hourly rotation. Reading a key costs up to 5 us per version."""
 
 VERSION_NUMBER_MAX: Final = 999_999_999
-"""The highest allowed version number. Only a backup could contain a higher one."""
+"""The highest allowed version number. Rotation never reaches this limit, but a backup could exceed it."""
 
 AUTO_ROTATE_SECONDS_MIN: Final = 3600
 
 
-class BackupStamp(msgspec.Struct, frozen=True, array_like=True):
+class BackupInfo(msgspec.Struct, frozen=True, array_like=True):
     """The time of a backup or restore in microseconds, and the key's latest version at that time.
 
     Stored as an array without field names: add new fields last, with a default.
@@ -59,8 +59,8 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     allow_rotation: bool = False
     auto_rotate_period: int = msgspec.field(name="auto_rotate", default=0)
     key_size: int = 0
-    backup_info: BackupStamp | None = msgspec.field(name="backed_up", default=None)
-    restore_info: BackupStamp | None = msgspec.field(name="restored", default=None)
+    backup_info: BackupInfo | None = msgspec.field(name="backed_up", default=None)
+    restore_info: BackupInfo | None = msgspec.field(name="restored", default=None)
     has_vault_type_name: bool = False
     """True if the key was created as `ml-dsa`. Reads must report that type, or Terraform would replace the key."""
 

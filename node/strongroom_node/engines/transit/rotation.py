@@ -47,20 +47,20 @@ async def rotate_due_keys(engine: TransitEngine) -> float:
 async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
     """Rotate one key if its index entry is current, or delete the entry if it is stale."""
     key = engine.get_key(name)
-    stored = None
+    version_record = None
     try:
         if key is not None and key.compute_next_rotation() == due_at:
             record.rotate_key(key, engine.now())  # a dry run: at the version limit, fail before generating a key
-            stored = await engine.generate_material(key.key_type, key.key_size)
+            version_record = await engine.generate_material(key.key_type, key.key_size)
         with engine.view.transaction() as tx:
             before = KEYS.get(tx, name)
             if before is None or before.compute_next_rotation() != due_at:
                 tx.delete(build_rotation_index_key(due_at, name))
-            elif stored is not None and stored.type == before.type:
-                put_new_version(tx, name, before, record.rotate_key(before, engine.now()), stored)
+            elif version_record is not None and version_record.type == before.type:
+                put_new_version(tx, name, before, record.rotate_key(before, engine.now()), version_record)
         await tx.commit()
     except RequestError as error:
         _log.error("key not rotated", mount=engine.mount.path, key=name, reason="; ".join(error.messages))
         return
-    if stored is not None:
+    if version_record is not None:
         _log.info("key rotated", mount=engine.mount.path, key=name)

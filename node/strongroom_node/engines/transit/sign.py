@@ -27,7 +27,7 @@ from strongroom_node.engines.transit.crypto.external import ExternalVersion
 from strongroom_node.engines.transit.decrypt import VERSION_TOO_OLD
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
-from strongroom_node.engines.transit.mac import INPUT_INVALID, parse_mac_algorithm, prepare_verify_mac
+from strongroom_node.engines.transit.mac import INPUT_ERROR_PREFIX, parse_mac_algorithm, prepare_verify_mac
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import (
     HASH_DEFAULT,
@@ -50,7 +50,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-CONTEXT_INVALID: Final = "failed to base64-decode context: "
+CONTEXT_ERROR_PREFIX: Final = "failed to base64-decode context: "
 _ONLY_PURE_ED25519: Final = "Only pure Ed25519 signatures are supported; make the context part of the input."
 
 
@@ -76,7 +76,7 @@ def _decode_item(item: SignItem | VerifyItem) -> tuple[bytes, bytes]:
     """Return an item's input and derivation context. Raises BadRequest."""
     if item.signature_context:
         raise BadRequest(f"signature_context is not supported: {_ONLY_PURE_ED25519}")
-    return decode_base64_field(item.input, INPUT_INVALID), decode_base64_field(item.context, CONTEXT_INVALID)
+    return decode_base64_field(item.input, INPUT_ERROR_PREFIX), decode_base64_field(item.context, CONTEXT_ERROR_PREFIX)
 
 
 def _sign_item(

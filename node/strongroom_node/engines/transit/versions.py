@@ -21,7 +21,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 PUBLIC_EXPONENT: Final = 65537
 
-_CLASSES: Final[dict[KeyFamily, type[KeyVersion]]] = {
+_VERSION_CLASSES_BY_FAMILY: Final[dict[KeyFamily, type[KeyVersion]]] = {
     KeyFamily.AEAD: CipherVersion,
     KeyFamily.ECDSA: ECDSAVersion,
     KeyFamily.ED25519: Ed25519Version,
@@ -87,7 +87,7 @@ def build_public_key_record(key_type: KeyType, public: bytes) -> VersionRecord:
 def load_version(packed: bytes) -> KeyVersion:
     """Decode a stored version record into the `KeyVersion` for its key type."""
     stored = decode(packed)
-    return _CLASSES[KEY_TYPES[stored.type].family](stored)
+    return _VERSION_CLASSES_BY_FAMILY[KEY_TYPES[stored.type].family](stored)
 
 
 encode = msgspec.msgpack.Encoder().encode

@@ -48,7 +48,7 @@ PUBLIC_KEY_PEM_BYTES_MAX: Final = 8192
 """Maximum size of a PEM public key. An ML-DSA-87 public key is 3.6 KiB."""
 
 RSA_EXPONENT_MAX: Final = (1 << 31) - 1
-"""Maximum public exponent, as in Go. One as long as the modulus makes verifying as slow as signing."""
+"""Maximum public exponent, as in Go. An exponent as long as the modulus makes verifying as slow as signing."""
 
 _OAEP_HASHES: Final[dict[str, hashes.HashAlgorithm]] = {
     "SHA1": hashes.SHA1(),  # noqa: S303  -- some HSMs support nothing else, and SHA-1 is sufficient for OAEP

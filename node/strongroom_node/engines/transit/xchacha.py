@@ -1,8 +1,8 @@
-"""XChaCha20-Poly1305: ChaCha20-Poly1305 with nonces long enough to be chosen at random indefinitely.
+"""XChaCha20-Poly1305: ChaCha20-Poly1305 with 192-bit nonces, which can be random without risk of collision.
 
 Specified in draft-irtf-cfrg-xchacha-03. `cryptography` provides only the inner cipher, so HChaCha20 is computed from
-its ChaCha20. The block function adds the initial state to the permuted state; subtracting it again gives the words that
-HChaCha20 outputs.
+its ChaCha20. The block function adds the initial state to the permuted state; subtracting the initial state again gives
+the words that HChaCha20 outputs.
 """
 
 from struct import Struct
@@ -15,21 +15,22 @@ from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 24
 
-_WORDS: Final = Struct("<16I")
+_SIXTEEN_WORDS: Final = Struct("<16I")
 _FOUR_WORDS: Final = Struct("<4I")
 _EIGHT_WORDS: Final = Struct("<8I")
 _CONSTANTS: Final = _FOUR_WORDS.unpack(b"expand 32-byte k")
-_BLOCK: Final = bytes(64)
-_MASK: Final = 0xFFFFFFFF
+_ZERO_BLOCK: Final = bytes(64)
+_WORD_MASK: Final = 0xFFFFFFFF
 
 
 def hchacha20(key: bytes, nonce: bytes) -> bytes:
     """Derive a 32-byte subkey from a 32-byte key and a 16-byte nonce."""
-    block = Cipher(ChaCha20(key, nonce), mode=None).encryptor().update(_BLOCK)
-    words = _WORDS.unpack(block)
-    first = [(word - initial_word) & _MASK for word, initial_word in zip(words[:4], _CONSTANTS, strict=True)]
+    block = Cipher(ChaCha20(key, nonce), mode=None).encryptor().update(_ZERO_BLOCK)
+    words = _SIXTEEN_WORDS.unpack(block)
+    first = [(word - initial_word) & _WORD_MASK for word, initial_word in zip(words[:4], _CONSTANTS, strict=True)]
     last = [
-        (word - initial_word) & _MASK for word, initial_word in zip(words[12:], _FOUR_WORDS.unpack(nonce), strict=True)
+        (word - initial_word) & _WORD_MASK
+        for word, initial_word in zip(words[12:], _FOUR_WORDS.unpack(nonce), strict=True)
     ]
     return _EIGHT_WORDS.pack(*first, *last)
 

@@ -1,7 +1,7 @@
 """The `awskms` provider: keys in AWS KMS.
 
-Unlike the seal, it signs its requests without the AWS SDK, which would read the node's environment and files even for
-a tenant's configuration.
+Unlike the `awskms` seal, this provider signs its requests without the AWS SDK. The SDK would read the node's
+environment and files even for a tenant's configuration.
 """
 
 import re
@@ -47,7 +47,7 @@ class AWSKeyClient:
                 raise BadRequest("session_token requires access_key")
             context.system.require_host_identity("set access_key and secret_key")
         credentials = [settings[name] for name in ("access_key", "secret_key", "session_token")]
-        if not all(text.isascii() and text.isprintable() for text in credentials):  # two are sent in HTTP headers
+        if not all(text.isascii() and text.isprintable() for text in credentials):  # for use in HTTP headers
             raise BadRequest("the credentials must be printable ASCII")
         check_endpoint("endpoint", settings["endpoint"])
         self._keys = AWSKeys(*credentials) if settings["access_key"] else None
@@ -57,7 +57,7 @@ class AWSKeyClient:
         self._web = WebClient()
 
     async def check_login(self) -> None:
-        """Do nothing: the credentials may be restricted to their keys."""
+        """Do nothing: the credentials may only allow calls on specific keys, so they cannot be tested without a key."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
         """Return the public key, or None for a symmetric key."""

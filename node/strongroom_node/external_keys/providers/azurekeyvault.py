@@ -46,7 +46,7 @@ class AzureKeyClient:
         self._client = AzureClient(credentials, create_rest_client())
 
     async def check_login(self) -> None:
-        """Do nothing: the identity may be restricted to its keys."""
+        """Do nothing: the identity may be authorized only for calls on specific keys."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey:
         """Return the public key of an RSA or EC key."""

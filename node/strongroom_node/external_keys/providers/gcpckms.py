@@ -5,7 +5,7 @@ from typing import Any, Final
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
 from strongroom_node.sdk.cloud.gcp.client import GCPClient, build_api_url, parse_key_file
-from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_checked
+from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_with_checksum
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalPublicKey
@@ -33,7 +33,7 @@ class CloudKMSKeyClient:
         self._gcp = GCPClient(lambda: credentials, require_host_identity=context.system.require_host_identity)
 
     async def check_login(self) -> None:
-        """Do nothing: the account may be restricted to its keys."""
+        """Do nothing: the account may be authorized only for calls on specific keys."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
         """Return the public key, or None for a symmetric key."""
@@ -48,7 +48,7 @@ class CloudKMSKeyClient:
         return load_der_public_key(blocks[0].der)
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
-        """Sign the digest, or with Ed25519 the message. The signature's verification makes checksums unnecessary."""
+        """Sign the digest, or with Ed25519 the message. The request needs no CRC: the signature is verified."""
         if signing_input.hash is None:
             body: dict[str, Any] = {"data": encode_base64(signing_input.message or b"")}
         else:
@@ -82,7 +82,7 @@ class CloudKMSKeyClient:
 def _encode_body(name: str, content: bytes, associated_data: bytes) -> dict[str, str]:
     if max(len(content), len(associated_data)) > DATA_BYTES_MAX:
         raise BadRequest("Cloud KMS accepts at most 64 KiB")
-    return encode_checked(name, content) | encode_checked("additionalAuthenticatedData", associated_data)
+    return encode_with_checksum(name, content) | encode_with_checksum("additionalAuthenticatedData", associated_data)
 
 
 def _decode_and_verify_crc(response: dict[str, Any], name: str) -> bytes:

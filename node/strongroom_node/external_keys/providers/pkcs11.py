@@ -96,10 +96,10 @@ class PKCS11KeyClient:
 def _find_key(session: Session, key: Settings) -> Any:
     """Return the private or secret key that the settings select."""
     try:
-        names = {Attribute.LABEL: key["label"], Attribute.ID: bytes.fromhex(key["id"].removeprefix("0x"))}
+        identifiers = {Attribute.LABEL: key["label"], Attribute.ID: bytes.fromhex(key["id"].removeprefix("0x"))}
     except ValueError:
         raise BadRequest("id must be hexadecimal") from None
-    query: dict[Attribute, Any] = {attribute: value for attribute, value in names.items() if value}
+    query: dict[Attribute, Any] = {attribute: value for attribute, value in identifiers.items() if value}
     if not query:
         raise BadRequest("must set one of 'id', 'label'")
     classes = ObjectClass.PRIVATE_KEY, ObjectClass.SECRET_KEY
@@ -109,9 +109,9 @@ def _find_key(session: Session, key: Settings) -> Any:
 
 def _find_public_key(session: Session, private_key: Any) -> Any:
     """Return the public key with the private key's ID, or else its label. The labels of a pair may differ."""
-    name = {Attribute.ID: private_key.id} if private_key.id else {Attribute.LABEL: private_key.label}
+    identifier = {Attribute.ID: private_key.id} if private_key.id else {Attribute.LABEL: private_key.label}
     query: dict[Attribute, Any] = {Attribute.CLASS: ObjectClass.PUBLIC_KEY, Attribute.KEY_TYPE: private_key.key_type}
-    return _require_single_match(list(session.get_objects(query | name)), "public key for the private key")
+    return _require_single_match(list(session.get_objects(query | identifier)), "public key for the private key")
 
 
 def _require_single_match(matches: list[Any], description: str) -> Any:
@@ -137,16 +137,16 @@ def _read_public_key(session: Session, key: Settings) -> ExternalPublicKey | Non
 
 
 def _run_operation(
-    target: Any, operation: str, key: Settings, data: bytes, mechanism: Mechanism, parameter: object
+    key_object: Any, operation: str, key: Settings, data: bytes, mechanism: Mechanism, parameter: object
 ) -> bytes:
     """Run an operation that both the key's attributes and the `mechanism` setting allow."""
     allowed = key["mechanism"].upper().replace("-", "_").removeprefix("CKM_")
     if allowed not in {"", mechanism.name, str(mechanism.value), f"0X{mechanism.value:X}", f"0X{mechanism.value:04X}"}:
         raise BadRequest(f"the operation needs CKM_{mechanism.name}, and the key is restricted to another mechanism")
-    if not hasattr(target, operation):
+    if not hasattr(key_object, operation):
         raise BadRequest(f"the key's attributes do not allow it to {operation}")
     try:
-        return bytes(getattr(target, operation)(data, mechanism=mechanism, mechanism_param=parameter))
+        return bytes(getattr(key_object, operation)(data, mechanism=mechanism, mechanism_param=parameter))
     except _INPUT_ERRORS as error:
         if operation == "decrypt" and not isinstance(error, MECHANISM_ERRORS):
             raise BadRequest(_INVALID_CIPHERTEXT) from None  # distinct causes would be a padding oracle
@@ -168,21 +168,21 @@ def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes
 
 
 def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
-    target = _find_key(session, key)
-    if target.key_type == KeyType.RSA:
-        public_key = _find_public_key(session, target)
+    key_object = _find_key(session, key)
+    if key_object.key_type == KeyType.RSA:
+        public_key = _find_public_key(session, key_object)
         parameter = _build_oaep_parameter(key, associated_data)
         return _run_operation(public_key, "encrypt", key, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
     nonce = random_bytes(_NONCE_BYTES)
     return nonce + _run_operation(
-        target, "encrypt", key, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None)
+        key_object, "encrypt", key, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None)
     )
 
 
 def _decrypt(ciphertext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
-    target = _find_key(session, key)
-    decrypt = partial(_run_operation, target, "decrypt", key)
-    if target.key_type == KeyType.RSA:
+    key_object = _find_key(session, key)
+    decrypt = partial(_run_operation, key_object, "decrypt", key)
+    if key_object.key_type == KeyType.RSA:
         return decrypt(ciphertext, Mechanism.RSA_PKCS_OAEP, _build_oaep_parameter(key, associated_data))
     if len(ciphertext) < _NONCE_BYTES + _TAG_BYTES:
         raise BadRequest(_INVALID_CIPHERTEXT)

@@ -47,7 +47,7 @@ class TransitKeyClient:
         for name in ("token", "namespace"):
             if not settings[name].isascii() or not settings[name].isprintable():  # both are sent as HTTP headers
                 raise BadRequest(f"{name} must be printable ASCII")
-        server = TransitSettings(
+        transit_settings = TransitSettings(
             address=address,
             mount_path=mount_path,
             key_name="",
@@ -58,10 +58,10 @@ class TransitKeyClient:
         )
         self._mount_path = quote(mount_path)
         self._web = WebClient()
-        self._client = TransitClient(server, self._web, RESPONSE_BYTES_MAX)
+        self._client = TransitClient(transit_settings, self._web, RESPONSE_BYTES_MAX)
 
     async def check_login(self) -> None:
-        """Do nothing: the token may be restricted to its keys."""
+        """Do nothing: the token may be authorized only for calls on specific keys."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
         """Read the key. If that is denied, export its public key, which a policy written for OpenBao allows."""

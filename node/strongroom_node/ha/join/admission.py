@@ -31,7 +31,7 @@ BASE64_CHARACTERS_MAX: Final = 4096
 """Limit on a base64 challenge or response. Both are far smaller."""
 
 
-class JoinSealInfo(Protocol):
+class ClusterSealInfo(Protocol):
     """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
 
     def build_join_record(self) -> tuple[str, SharePlan, bytes]:
@@ -48,7 +48,7 @@ class JoinSealInfo(Protocol):
         ...
 
     async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> None:
-        """Raise BadRequest if the seal evidently could not unseal a store with these records."""
+        """Raise BadRequest if these records show that the seal could not unseal their store."""
         ...
 
 
@@ -62,7 +62,7 @@ class JoinAdmission:
         membership: Membership,
         ca_store: ClusterCAStore,
         roster: Roster,
-        seal_info: JoinSealInfo,
+        seal_info: ClusterSealInfo,
         monotonic: Callable[[], float],
     ) -> None:
         self._barrier = barrier
@@ -84,15 +84,15 @@ class JoinAdmission:
 
     def issue_challenge(self, node_id: str) -> dict[str, Any]:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
-        kind, plan, wrapped = self._seal_info.build_join_record()
+        seal_type, plan, wrapped_join_key = self._seal_info.build_join_record()
         try:
             challenge = self._get_challenger().issue_challenge(node_id, self._monotonic())
         except JoinRejected as error:
             raise BadRequest(str(error)) from error
         return {
             "challenge": base64.b64encode(challenge).decode(),
-            "join_key": base64.b64encode(wrapped).decode(),
-            "seal_config": {"type": kind, "secret_shares": plan.shares, "secret_threshold": plan.threshold},
+            "join_key": base64.b64encode(wrapped_join_key).decode(),
+            "seal_config": {"type": seal_type, "secret_shares": plan.shares, "secret_threshold": plan.threshold},
         }
 
     async def admit_node(self, candidate: JoinCandidate, challenge: str, proof: str) -> dict[str, Any]:
@@ -107,7 +107,7 @@ class JoinAdmission:
             credentials = self._ca_store.issue_credentials(candidate.node_id)
             if credentials is None:
                 raise Unavailable("the cluster has no CA yet")
-            grant = self._get_challenger().seal_grant(challenge_bytes, candidate, credentials, self._log.members)
+            grant = self._get_challenger().encrypt_grant(challenge_bytes, candidate, credentials, self._log.members)
         except JoinRejected as error:
             self._log_limiter.log(
                 _log.warning, "joining node rejected", node_id=candidate.node_id[:64], reason=str(error)

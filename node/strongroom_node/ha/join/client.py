@@ -22,7 +22,7 @@ from strongroom_cluster.network.join import (
     JoinCandidate,
     JoinFailed,
     JoinGrant,
-    open_grant,
+    decrypt_grant,
     solve_challenge,
 )
 from strongroom_node.ha.join.targets import JoinTarget
@@ -115,7 +115,7 @@ class JoinClient:
                 "answer": base64.b64encode(proof).decode(),
             }
             grant_response = await self._post(invitation.target, invitation.address, _ANSWER_PATH, body)
-            return open_grant(join_key, _decode_field(grant_response, "grant"), challenge, candidate)
+            return decrypt_grant(join_key, _decode_field(grant_response, "grant"), challenge, candidate)
         except JoinFailed as error:
             raise JoinUnavailable(str(error)) from error
 

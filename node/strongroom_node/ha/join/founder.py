@@ -28,7 +28,7 @@ class NodeReport(msgspec.Struct, frozen=True):
     state: NodeState
     node_id: str = ""
     incarnation: str = ""
-    """A random ID of the process. During one process, storage that has data never becomes empty."""
+    """A random ID of the process. While a process runs, its storage never goes from having data to being empty."""
     is_non_voter: bool = False
     peers: tuple[str, ...] = ()
     """The sorted IDs of all nodes in its last complete survey, including itself."""
@@ -70,7 +70,7 @@ class FounderElection:
         reports = {address: report for address, report in survey.items() if isinstance(report, NodeReport)}
         others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
         self._peers = tuple(sorted([self._identity.node_id, *(report.node_id for report in others)]))
-        if reason := self._find_ambiguity(reports) or self._find_preceding_node(storage_state, others):
+        if reason := self._find_ambiguity(reports) or self._find_reason_to_defer(storage_state, others):
             return ElectionDecision(reason=reason)
         self._claim_incarnations = frozenset(report.incarnation for report in others)
         return ElectionDecision(is_founder=claim_incarnations == self._claim_incarnations)
@@ -96,8 +96,8 @@ class FounderElection:
                 )
         return ""
 
-    def _find_preceding_node(self, storage_state: NodeState, others: list[NodeReport]) -> str:
-        """Return why another node takes precedence, or "". A node whose log has entries continues, whatever its ID."""
+    def _find_reason_to_defer(self, storage_state: NodeState, others: list[NodeReport]) -> str:
+        """Return why another node takes precedence, or "". A lower ID does not count if this node's log has entries."""
         for report in others:
             if report.state is not NodeState.EMPTY:
                 return f"node {report.node_id} is initializing the cluster"

@@ -66,7 +66,7 @@ class JoinTarget:
         loop = asyncio.get_running_loop()
         address_infos = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
         hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in address_infos)
-        return [f"{self.scheme}://{_bracket_ipv6(host)}:{number}" for host, number in list(hosts)[:ADDRESSES_MAX]]
+        return [f"{self.scheme}://{_bracket_ipv6(host)}:{host_port}" for host, host_port in list(hosts)[:ADDRESSES_MAX]]
 
 
 def parse_discovery(text: str) -> tuple[str, int]:

@@ -13,10 +13,10 @@ import structlog
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.snapshots.staging import SPARE_BYTES
+from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.snapshots.directory import (
-    INCOMPLETE,
+    INCOMPLETE_SUFFIX,
     SUFFIX,
     AllowedDirectories,
     DirectoryNotAllowed,
@@ -103,12 +103,12 @@ class SnapshotAttempt:
     url: str
 
 
-def compute_next_start(schedule: SnapshotSchedule, outcome: ScheduleStatus, now: float) -> float:
-    """Return when the next snapshot is due. A new schedule, or one missed without a leader, is due immediately."""
-    if not outcome.attempted_at:
+def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: float) -> float:
+    """Return when the next snapshot is due. It is due at once if the schedule is new or a run was missed."""
+    if not status.attempted_at:
         return now
-    delay = min(schedule.interval, RETRY_SECONDS) if outcome.errors else schedule.interval
-    return outcome.attempted_at + delay
+    delay = min(schedule.interval, RETRY_SECONDS) if status.errors else schedule.interval
+    return status.attempted_at + delay
 
 
 class SnapshotObserver(Protocol):
@@ -320,12 +320,12 @@ class AutoSnapshots:
         )
         await self._store_status(name, verified)
 
-    async def _store_status(self, name: str, outcome: ScheduleStatus) -> None:
+    async def _store_status(self, name: str, status: ScheduleStatus) -> None:
         with self._statuses.transaction() as tx:
             if tx.at(self._schedules).get(name) is None:
                 return
-            tx.put(name, msgpack.encode(outcome))
-        self._unwritten_statuses[name] = outcome
+            tx.put(name, msgpack.encode(status))
+        self._unwritten_statuses[name] = status
         try:
             await tx.commit()
         except StorageError as error:  # the status stays in memory, or the snapshot would be due again at once
@@ -337,7 +337,7 @@ class AutoSnapshots:
         """Write one snapshot file atomically and return its path and size."""
         with await self._io_thread.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
             for leftover in await self._io_thread.run(
-                directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE)
+                directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE_SUFFIX)
             ):
                 await self._io_thread.run(directory.delete, leftover.name)  # left by an interrupted save
             existing_bytes = sum(
@@ -352,7 +352,7 @@ class AutoSnapshots:
                 timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started_at))
                 final_name = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
                 self._attempts[name] = SnapshotAttempt(started_at, f"file://{directory.path / final_name}")
-                temporary_name = final_name + INCOMPLETE
+                temporary_name = final_name + INCOMPLETE_SUFFIX
                 try:
                     await self._io_thread.run(directory.create, temporary_name)
                     await self._write(first_chunk, directory, schedule, existing_bytes)
@@ -373,8 +373,8 @@ class AutoSnapshots:
     ) -> None:
         if total_bytes > schedule.local_max_space:
             raise OSError(f"the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
-        if directory.free_bytes() < SPARE_BYTES:
-            raise OSError(f"less than {SPARE_BYTES >> 20} MiB would be left in {directory.path}")
+        if directory.free_bytes() < FREE_BYTES_MIN:
+            raise OSError(f"less than {FREE_BYTES_MIN >> 20} MiB would be left in {directory.path}")
         await self._io_thread.run(directory.write, data)
 
     async def _rotate(self, name: str, schedule: SnapshotSchedule) -> None:

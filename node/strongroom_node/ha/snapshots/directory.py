@@ -13,7 +13,7 @@ from typing import BinaryIO, Final, Self
 
 from strongroom_storage.files import open_subdirectory
 
-INCOMPLETE: Final = ".incomplete"
+INCOMPLETE_SUFFIX: Final = ".incomplete"
 SUFFIX: Final = ".snap"
 SUBDIRECTORY: Final = "snapshots"
 _PARTS_MAX: Final = 32

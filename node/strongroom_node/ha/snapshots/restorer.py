@@ -17,9 +17,15 @@ from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.record import STAGE_ID_BYTES
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
-from strongroom_cluster.snapshots.staging import SPARE_BYTES, UNPACKED_DRAFT, UPLOAD_FILE, StageDraft, StagingRejected
+from strongroom_cluster.snapshots.staging import (
+    FREE_BYTES_MIN,
+    UNPACKED_DRAFT,
+    UPLOAD_FILE,
+    StageDraft,
+    StagingRejected,
+)
 from strongroom_node.ha.io_thread import IOThread
-from strongroom_node.ha.join.admission import JoinSealInfo
+from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
@@ -44,7 +50,7 @@ class RestoreTarget(Protocol):
 
     @property
     def directory(self) -> Path:
-        """Return the directory in which drafts are built."""
+        """Return the directory in which drafts (staged states that are not complete yet) are built."""
         ...
 
     async def restore(self, draft: StageDraft) -> int:
@@ -69,9 +75,9 @@ class RaftRestoreTarget:
 
     async def restore(self, draft: StageDraft) -> int:
         """Stage the draft and restore it through the log; see `RestoreTarget`."""
-        stage = random_bytes(STAGE_ID_BYTES)
-        self._store.stages.adopt(draft, stage)
-        return await self._store.log.restore(stage)
+        stage_id = random_bytes(STAGE_ID_BYTES)
+        self._store.stages.adopt(draft, stage_id)
+        return await self._store.log.restore(stage_id)
 
     def abort(self, reason: str) -> None:
         """Abort the restore unless it is already in the log."""
@@ -92,7 +98,7 @@ class SnapshotRestorer:
         store: ClusterStore,
         target: RestoreTarget,
         membership: FreezableMembership,
-        seal_info: JoinSealInfo,
+        seal_info: ClusterSealInfo,
         active_address: Callable[[], str],
     ) -> None:
         self._store = store
@@ -109,7 +115,7 @@ class SnapshotRestorer:
 
     @property
     def directory(self) -> Path:
-        """Return the directory in which drafts are built."""
+        """Return the directory in which drafts (staged states that are not complete yet) are built."""
         return self._target.directory
 
     @property
@@ -211,7 +217,7 @@ class SnapshotRestorer:
     async def _spool_upload(self, upload: Upload, file: Path) -> None:
         """Write the body to a file. Raises RequestTooLarge, or the error that interrupted the upload."""
         _remove_file(file)
-        limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - SPARE_BYTES)
+        limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - FREE_BYTES_MIN)
         if (upload.length or 0) > limit:
             raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -222,7 +228,7 @@ class SnapshotRestorer:
                 size += len(data)
                 if size - checked_size > _SPACE_CHECK_INTERVAL_BYTES:
                     checked_size = size
-                    limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - SPARE_BYTES)
+                    limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - FREE_BYTES_MIN)
                 if size > limit:
                     raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
                 await self._io_thread.run(_write_all, descriptor, data)
@@ -281,13 +287,18 @@ class SnapshotRestorer:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
         seal_records: dict[bytes, bytes | None] = {}
 
-        def validate(get: Get) -> None:
+        def collect_seal_records(get: Get) -> None:
             seal_records.update((key, get(key)) for key in self._seal_info.seal_record_keys)
 
         restore_context = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._io_thread.run(
             lambda: unpack_archive(
-                file, draft, restore_context, validate, is_forced=is_forced, is_stopping=lambda: self._is_stopping
+                file,
+                draft,
+                restore_context,
+                collect_seal_records,
+                is_forced=is_forced,
+                is_stopping=lambda: self._is_stopping,
             )
         )
         await self._seal_info.require_restorable(seal_records.get)
@@ -303,7 +314,7 @@ class SnapshotRestorer:
             raise ProposalRejected(str(error)) from error  # the write was empty, so nothing changed
 
     def _collect_preserved_state(self, index: int) -> RestoreContext:
-        """Collect the current state that survives the restore: the node records, the CAs, and the site's links."""
+        """Collect the current state that survives the restore: node records, CAs and replication settings."""
         barrier = self._store.barrier
         view = barrier.view(_PREFIX)
         names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
@@ -312,7 +323,7 @@ class SnapshotRestorer:
         for path in (SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
-        # With the archive's link keys, a cluster that restores another one's snapshot could pose as that site.
+        # With the archive's replication keys, a cluster that restores another site's snapshot could impersonate it.
         local_prefixes = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
         return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
 

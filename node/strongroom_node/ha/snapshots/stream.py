@@ -67,7 +67,7 @@ class SnapshotStreamer:
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_capacity()
         barrier, origin, now = self._store.barrier, self._origin(), self._now()
-        seal, term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
+        sums_sealer, key_term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
         archive_origin = ArchiveOrigin(
             origin.product,
             format_micros(micros(int(now))),
@@ -75,10 +75,10 @@ class SnapshotStreamer:
             origin.cluster_id,
             origin.cluster_name,
             origin.seal,
-            term,
+            key_term,
         )
         view, index, last_term = self._store.open_read_view()
-        archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, seal)
+        archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, sums_sealer)
         self._open_streams.add(stream)
         _log.info("snapshot started", index=index)
         return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor)
@@ -135,8 +135,8 @@ class ArchiveStream:
         except StoreCorrupt as error:
             raise Unavailable("the snapshot was aborted because the store was replaced") from error
         if chunk is None:
-            seconds = round(time.monotonic() - archive.started_at, 3)
-            _log.info("snapshot completed", index=archive.index, bytes=archive.size, seconds=seconds)
+            elapsed_seconds = round(time.monotonic() - archive.started_at, 3)
+            _log.info("snapshot completed", index=archive.index, bytes=archive.size, seconds=elapsed_seconds)
             self._release_view()
             raise StopAsyncIteration
         archive.size += len(chunk)

@@ -22,7 +22,7 @@ import msgspec
 from msgspec import Struct
 
 from strongroom_cluster.snapshots import staging
-from strongroom_node.ha.join.admission import JoinSealInfo
+from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.ha.snapshots.restorer import UPLOAD_BYTES_MAX
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.sdk.errors import RequestTooLarge, Unavailable
@@ -35,7 +35,7 @@ TIMEOUT_SECONDS: Final = 3600.0
 
 _MESSAGE_BYTES_MAX: Final = 4 << 20  # the largest record, in base64
 # The node's environment may hold the seal's key or credentials, so only what the interpreter needs is passed on.
-_INHERITED_VARIABLES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
+_INHERITED_ENV_PREFIXES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
 _SHAMIR: Final = "shamir"
 
 
@@ -123,7 +123,7 @@ def translate_seal_errors(seal_type: str) -> Iterator[None]:
 class SnapshotVerifier:
     """Verifies one snapshot at a time. `name` identifies its scratch directory below the node's `storage`."""
 
-    def __init__(self, storage: Path, name: str, seal_info: JoinSealInfo) -> None:
+    def __init__(self, storage: Path, name: str, seal_info: ClusterSealInfo) -> None:
         self._scratch = storage.absolute() / staging.STAGED_DIRECTORY / f"verify-{name}"
         self._seal_info = seal_info
         self._is_busy = False
@@ -161,12 +161,12 @@ class SnapshotVerifier:
             verification_task.cancel()
             await asyncio.gather(verification_task, return_exceptions=True)
 
-    async def _run_process(self, archive: int, export: ExportRequest | None) -> Verdict:
+    async def _run_process(self, archive_descriptor: int, export: ExportRequest | None) -> Verdict:
         parent_socket, child_socket = socket.socketpair()
         with child_socket:
             reader, writer = await asyncio.open_unix_connection(sock=parent_socket, limit=_MESSAGE_BYTES_MAX)
             try:
-                process = self._start_process(archive, child_socket)
+                process = self._start_process(archive_descriptor, child_socket)
             except OSError:
                 writer.close()
                 raise
@@ -187,13 +187,13 @@ class SnapshotVerifier:
             writer.close()
             await asyncio.to_thread(process.wait)
 
-    def _start_process(self, archive: int, channel: socket.socket) -> "subprocess.Popen[bytes]":
+    def _start_process(self, archive_descriptor: int, channel: socket.socket) -> "subprocess.Popen[bytes]":
         return subprocess.Popen(  # noqa: S603  -- this interpreter, a constant, the node's directory and a number
-            (sys.executable, "-P", "-m", "strongroom_node.verification", self._scratch, str(staging.SPARE_BYTES)),
-            stdin=archive,
+            (sys.executable, "-P", "-m", "strongroom_node.verification", self._scratch, str(staging.FREE_BYTES_MIN)),
+            stdin=archive_descriptor,
             stdout=channel.fileno(),
             stderr=subprocess.DEVNULL,  # a traceback could quote a record
-            env={name: value for name, value in os.environ.items() if name.startswith(_INHERITED_VARIABLES)},
+            env={name: value for name, value in os.environ.items() if name.startswith(_INHERITED_ENV_PREFIXES)},
         )
 
     async def _unwrap_key(self, request: KeyRequest) -> KeyResponse:

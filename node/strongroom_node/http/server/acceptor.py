@@ -29,7 +29,7 @@ and the node stops if its journal cannot open a file.
 """
 
 _PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
-"""Lower bound of the limit on pending connections: two accept batches, so that each can run before it is evicted."""
+"""Lower bound of the pending connection limit: two accept batches, so that no connection is evicted before it runs."""
 _log = structlog.get_logger("http")
 
 ClientAddress = tuple[str, int]
@@ -135,7 +135,7 @@ class Acceptor:
         try:
             await coroutine
         except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
-            # Port checks abort the handshake, so log those errors only at debug level.
+            # TCP health checks abort the handshake, so log those errors only at debug level.
             log_event = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
             log_event("client connection rejected", reason=type(error).__name__, remote_address=peer[0])
             client.close()

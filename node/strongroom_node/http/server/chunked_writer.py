@@ -66,7 +66,7 @@ async def _write_chunks(
     try:
         head_bytes = (
             serialize_head(
-                response, listener.static_headers[response.status], listener.date(), should_close=should_close
+                response, listener.static_headers[response.status], listener.date_line(), should_close=should_close
             )
             + framing
         )

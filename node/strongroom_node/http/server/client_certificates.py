@@ -1,4 +1,4 @@
-"""Client certificates, as in Vault: the listener requests and accepts any, and auth methods decide what to trust.
+"""Client certificates, as in Vault: the listener accepts any certificate, and auth methods decide what to trust.
 
 `ssl` aborts the handshake if it cannot verify a client's certificate, although OpenSSL lets the caller decide. A few
 calls therefore bypass `ssl` and go directly to its OpenSSL. TLS still proves that the client holds the certificate's
@@ -24,7 +24,7 @@ RSA_EXPONENT_MAX: Final = (1 << 31) - 1
 """Go's limits on RSA keys. A crafted key can make signature verification take 20 ms in an unauthenticated handshake."""
 
 _SET_SESSION_CACHE_MODE: Final = 44  # SSL_CTRL_SET_SESS_CACHE_MODE of openssl/ssl.h
-_SET_CERTIFICATES_BYTES_MAX: Final = 51  # SSL_CTRL_SET_MAX_CERT_LIST
+_SET_MAX_CERT_LIST: Final = 51  # SSL_CTRL_SET_MAX_CERT_LIST
 
 _VerifyCallback: Final = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
@@ -85,7 +85,7 @@ def request_client_certificate(context: ssl.SSLContext) -> bool:
         return False
     pointer = _get_openssl_context(context)
     _library.SSL_CTX_set_cert_verify_callback(pointer, _verify_callback, None)
-    _library.SSL_CTX_ctrl(pointer, _SET_CERTIFICATES_BYTES_MAX, CHAIN_BYTES_MAX, None)
+    _library.SSL_CTX_ctrl(pointer, _SET_MAX_CERT_LIST, CHAIN_BYTES_MAX, None)
     context.verify_mode = ssl.CERT_OPTIONAL
     return True
 

@@ -100,7 +100,7 @@ class HTTPConnection(asyncio.Protocol):
         self._set_deadline(self._listener.settings.timeouts.head)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
-        """Unregister once the in-flight request has finished. Disconnecting does not cancel it."""
+        """Unregister once the in-flight request has finished. A disconnect does not cancel the request."""
         self.state = states.LOST[self.state]
         self._messages.clear()
         if self._task is None:
@@ -128,7 +128,7 @@ class HTTPConnection(asyncio.Protocol):
             self._handle_requests()
 
     def eof_received(self) -> bool:
-        """Stay open to send the pending responses after a half-close, except with TLS, which does not support it."""
+        """Stay open to send the pending responses after a half-close, except with TLS, which has no half-close."""
         self.has_received_eof = True
         self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._resume_handle is None:
@@ -140,7 +140,7 @@ class HTTPConnection(asyncio.Protocol):
     def _release_request_resources(self) -> None:
         """Cancel the request's queued login work and release its watch slot, because the client has disconnected.
 
-        Without TLS, a close is indistinguishable from a half-close, so a client that half-closes loses them too.
+        Without TLS, a close is indistinguishable from a half-close, so a half-close has the same effect.
         """
         if self._task is not None:
             components = self._listener.responder.components
@@ -293,7 +293,7 @@ class HTTPConnection(asyncio.Protocol):
                 self._set_deadline(self._listener.settings.timeouts.idle)
 
     async def _serve_websocket(self, response: EncodedResponse, frames: ChunkedBody) -> None:
-        """Complete the upgrade, and give the transport to a WebSocket until that closes."""
+        """Complete the upgrade, and hand the transport to a `WebSocketConnection` until the WebSocket closes."""
         from strongroom_node.http.server.websocket import WebSocketConnection  # noqa: PLC0415 -- loads wsproto
 
         listener = self._listener
@@ -306,7 +306,7 @@ class HTTPConnection(asyncio.Protocol):
             received_bytes, self.deadline = self.detach_transport(), 0.0
             transport.set_protocol(websocket)
             transport.resume_reading()
-            head = serialize_head(response, listener.static_headers[101], listener.date(), should_close=False)
+            head = serialize_head(response, listener.static_headers[101], listener.date_line(), should_close=False)
             transport.write(head + b"Connection: Upgrade\r\n\r\n")
             websocket.data_received(received_bytes)
             await websocket.serve(aiter(frames), lambda: listener.is_draining)
@@ -325,7 +325,7 @@ class HTTPConnection(asyncio.Protocol):
         data = serialize_response(
             response,
             listener.static_headers[response.status],
-            listener.date(),
+            listener.date_line(),
             should_close=should_close,
             is_head=is_head,
         )
@@ -391,7 +391,11 @@ class HTTPConnection(asyncio.Protocol):
             is_head = head is not None and head.method == "HEAD"
             self.transport.write(
                 serialize_response(
-                    response, listener.static_headers[error.status], listener.date(), should_close=True, is_head=is_head
+                    response,
+                    listener.static_headers[error.status],
+                    listener.date_line(),
+                    should_close=True,
+                    is_head=is_head,
                 )
             )
             self._discard_remaining_input()

@@ -30,7 +30,7 @@ _SMALL_BODY_BYTES: Final = 64 << 10
 """Bodies up to this size are accepted even when the budget is exhausted."""
 
 _EVICTION_IDLE_SECONDS_MIN: Final = 10.0
-"""Idle time before a used connection may be evicted. Until then, its client may be about to send another request."""
+"""Idle time before a connection that has received a request may be evicted; its client may be about to send another."""
 
 _EVICTION_BATCH_DIVISOR: Final = 64
 """At the connection limit, one in this many connections may be evicted at once."""
@@ -50,7 +50,7 @@ class Listener:
         self.responder = responder
         self.loop = asyncio.get_running_loop()
         self.tls_context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
-        self.date = DateLine(now)
+        self.date_line = DateLine(now)
         self.outbox = Outbox(self.loop)
         self.is_draining = False
         self._is_closed = False
@@ -197,7 +197,7 @@ class Listener:
         return True
 
     def _evict_idle(self, connections_max: int) -> bool:
-        """Evict a batch of idle connections, starting with those that never sent a request. One scan finds them all."""
+        """Evict a batch of idle connections, starting with those that never sent a request. Needs only one scan."""
         idle_cutoff = self.loop.time() - _EVICTION_IDLE_SECONDS_MIN
         idle_connections = [
             connection
@@ -240,7 +240,9 @@ class Listener:
 
     def _check_deadlines_periodically(self) -> None:
         self.expire_connections(self.loop.time())
-        self._deadline_timer = self.loop.call_later(self.settings.timeouts.sweep, self._check_deadlines_periodically)
+        self._deadline_timer = self.loop.call_later(
+            self.settings.timeouts.check_interval, self._check_deadlines_periodically
+        )
 
     def log_unsent_error(self, error: BaseException) -> None:
         """Log an error for which no response could be sent."""

@@ -28,7 +28,7 @@ class Outbox:
     def add(self, connection: Flushable) -> None:
         """Call `connection.flush` now or in the next loop iteration."""
         if self._sends_immediately and not self._pending:
-            # The loop's clock is constant within an iteration, so an equal time may mean a second response in it.
+            # The loop's clock is constant within an iteration, so an equal time may mean the same iteration.
             now = self._loop.time()
             if now != self._sent_at:
                 self._sent_at = now

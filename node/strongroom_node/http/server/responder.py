@@ -93,7 +93,7 @@ class Responder(ABC):
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
             result = self._route(head, body, path, query, remote, connection, upload)
-        except Exception as error:  # noqa: BLE001 -- the edge: every error becomes a response
+        except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             result = build_exception_response(error)
         if not isinstance(result, EncodedResponse):
             return result if cors is None else _add_headers(result, cors.headers)
@@ -171,12 +171,12 @@ class Responder(ABC):
                 headers,
             )
         pending_response = self._call_core(request, target)
-        is_echoed = (
+        should_echo = (
             namespace_header.isascii()
             and namespace_header.isprintable()
             and 0 < len(namespace_header) <= PATH_CHARACTERS_MAX
         )
-        return _add_headers(pending_response, {NAMESPACE_HEADER: namespace_header}) if is_echoed else pending_response
+        return _add_headers(pending_response, {NAMESPACE_HEADER: namespace_header}) if should_echo else pending_response
 
     async def _call_core(self, request: Request, target: str) -> EncodedResponse:
         try:
@@ -184,7 +184,7 @@ class Responder(ABC):
             if response is not None and response.stream is not None:
                 return await start_stream(response.stream, response.headers)
             encoded_response = encode_response(request.id, response)
-        except Exception as error:  # noqa: BLE001 -- the edge, as above
+        except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             return build_exception_response(error, request.id, target, has_effect=request.has_effect)
         if request.index:
             return encoded_response.with_headers({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
@@ -192,7 +192,7 @@ class Responder(ABC):
 
 
 class CoreResponder(Responder):
-    """The responder of the core process, which holds the entire node."""
+    """The responder of the core process, which has the node's `Core` and serves the local endpoints itself."""
 
     def __init__(self, core: "Core", settings: ListenerSettings) -> None:
         super().__init__(core.dispatcher.handle, core.components, settings)
@@ -219,7 +219,7 @@ class CoreResponder(Responder):
     ) -> EncodedResponse:
         try:
             return await local.handle_ceremony(self.core, head, body, path, remote)
-        except Exception as error:  # noqa: BLE001 -- the edge, as above
+        except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             return build_exception_response(error)
 
 

@@ -10,7 +10,7 @@ from wsproto.frame_protocol import CloseReason, Frame, FrameProtocol, Opcode, Pa
 from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_pong_frame
 
 STALL_SECONDS_MAX: Final = 30.0
-"""Timeout for a client that reads nothing while data is queued. It applies once more to flushing the close frame."""
+"""Timeout for a client that reads nothing while data is queued. Flushing the close frame has the same timeout."""
 
 CLOSE_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for the client's close frame. Closing earlier could cause a TCP reset that discards the server's frame."""
@@ -28,7 +28,7 @@ class WebSocketConnection(asyncio.Protocol):
     def __init__(self, transport: Any) -> None:
         self._transport = transport
         self._decoder: FrameProtocol | None = FrameProtocol(client=False, extensions=[])
-        """None once input is discarded."""
+        """The frame decoder; None once the client's input is being discarded."""
         self._closing = asyncio.Event()
         """Set when nothing more may be sent."""
         self._peer_closed = asyncio.Event()
@@ -36,7 +36,7 @@ class WebSocketConnection(asyncio.Protocol):
         self._writable = asyncio.Event()
         self._writable.set()
         self._frame_count = 0
-        self._counted_since = 0.0
+        self._window_started_at = 0.0
 
     async def serve(self, frames: AsyncIterator[bytes], is_draining: Callable[[], bool]) -> None:
         """Send the frames until either side closes the connection. The caller then aborts the transport."""
@@ -81,8 +81,8 @@ class WebSocketConnection(asyncio.Protocol):
 
     def _handle_frame(self, frame: Frame) -> None:
         now = asyncio.get_running_loop().time()
-        if now - self._counted_since >= 1:
-            self._frame_count, self._counted_since = 0, now
+        if now - self._window_started_at >= 1:
+            self._frame_count, self._window_started_at = 0, now
         self._frame_count += 1
         if frame.opcode is Opcode.CLOSE:
             self._close_and_discard_input(CloseReason.NORMAL_CLOSURE, "")

@@ -23,9 +23,11 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from strongroom_node.http.errors import WireError
 
 HEAD_END: Final = b"\r\n\r\n"
-VERBS: Final = frozenset({b"GET", b"POST", b"PUT", b"PATCH", b"DELETE", b"LIST", b"SCAN", b"HEAD", b"OPTIONS", b"HELP"})
-_VERBS_UNKNOWN_TO_PARSER: Final = frozenset({b"LIST", b"SCAN", b"HELP"})
-_VERB_BYTES_MAX: Final = 24
+METHODS: Final = frozenset(
+    {b"GET", b"POST", b"PUT", b"PATCH", b"DELETE", b"LIST", b"SCAN", b"HEAD", b"OPTIONS", b"HELP"}
+)
+_METHODS_UNKNOWN_TO_PARSER: Final = frozenset({b"LIST", b"SCAN", b"HELP"})
+_METHOD_BYTES_MAX: Final = 24
 _CONTENT_LENGTH_DIGITS_MAX: Final = 15
 
 _MALFORMED: Final = "malformed HTTP request"
@@ -35,8 +37,8 @@ _TLS_RECEIVED_MESSAGE: Final = "this listener serves HTTP without TLS; use an ht
 _TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a ClientHello's record (RFC 8446, section 5.1)."""
 
-_METHOD_START: Final = re.compile(rb"(?:\r\n)*+([A-Z]{1,%d} |[A-Z]{0,%d}\Z|\r\Z)" % ((_VERB_BYTES_MAX - 1,) * 2))
-"""Empty lines, and then a method or the part of one that has arrived."""
+_METHOD_START: Final = re.compile(rb"(?:\r\n)*+([A-Z]{1,%d} |[A-Z]{0,%d}\Z|\r\Z)" % ((_METHOD_BYTES_MAX - 1,) * 2))
+"""Matches optional empty lines followed by a complete or partly received method."""
 
 _LEGACY_WEBSOCKET_HEADER: Final = "Sec-WebSocket-Key1"
 """The header of an obsolete WebSocket handshake. It is rejected, because eight undeclared bytes follow the head."""
@@ -67,7 +69,7 @@ _INTERPRETED_HEADERS: Final = _SINGLE_VALUE_HEADERS | {
 }
 """Headers that this server interprets, in addition to those that start with `x-vault-`."""
 
-_LATER_VERSIONS: Final = frozenset(b"HTTP/1.%d" % minor for minor in range(2, 10))
+_HIGHER_MINOR_VERSIONS: Final = frozenset(b"HTTP/1.%d" % minor for minor in range(2, 10))
 
 _SIMPLE_REQUEST_LINE: Final = re.compile(rb"(GET|LIST|POST|PUT|DELETE) (/[\w/.~%?=&+:@,*-]*+) HTTP/1\.1", re.ASCII)
 """A request line that every parser interprets in the same way."""
@@ -148,7 +150,7 @@ class HeadParser:
         return head
 
     def _parse_uncached(self, data: bytes) -> RequestHead:
-        verb = _read_method(data)
+        method = _read_method(data)
         end = data.find(b"\r\n")
         request_line = data[:end]
         if (
@@ -157,10 +159,12 @@ class HeadParser:
             or not (request_line.isascii() or _is_utf8(request_line))
         ):
             raise WireError(400, _MALFORMED)
-        if request_line[-8:] in _LATER_VERSIONS:  # RFC 9110, section 2.5: treat as the highest supported minor version
+        if (
+            request_line[-8:] in _HIGHER_MINOR_VERSIONS
+        ):  # RFC 9110, section 2.5: treat as the highest supported minor version
             data = request_line[:-1] + b"1" + data[end:]
-        if verb in _VERBS_UNKNOWN_TO_PARSER:
-            data = b"GET" + data[len(verb) :]
+        if method in _METHODS_UNKNOWN_TO_PARSER:
+            data = b"GET" + data[len(method) :]
         callbacks = self._callbacks
         if self._parser is None:
             callbacks = self._callbacks = _HeadCallbacks()
@@ -173,7 +177,7 @@ class HeadParser:
         except HttpParserUpgrade:
             is_upgrade = True  # the upgrade is ignored
         except HttpParserError as error:
-            if isinstance(error.__context__, WireError):  # our own, from `on_header`
+            if isinstance(error.__context__, WireError):  # raised by `on_header`
                 raise error.__context__ from None
             # The library's message may quote the request, including a token.
             raise WireError(400, _MALFORMED) from None
@@ -181,7 +185,7 @@ class HeadParser:
             self._parser = callbacks.parser = None  # avoid a reference cycle
         if not callbacks.is_complete:
             raise WireError(400, _MALFORMED)
-        head = _build_head(verb, callbacks, parser.get_http_version(), self._headers_max)
+        head = _build_head(method, callbacks, parser.get_http_version(), self._headers_max)
         if head.length == 0 and head.keeps_alive and not is_upgrade:
             self._parser = parser
         return head
@@ -216,7 +220,7 @@ class _HeadCallbacks:
         self.headers.append((name.decode(), value.decode().rstrip(" \t")))
 
     def on_headers_complete(self) -> None:
-        """Record whether the connection is keep-alive now, because the parser resets that state later."""
+        """Save the keep-alive flag, because the parser resets it later."""
         self.is_complete = True
         self.keeps_alive = self.parser is not None and self.parser.should_keep_alive()
 
@@ -242,13 +246,13 @@ def check_incomplete_head(buffer: bytes, start: int) -> None:
 
 
 def _read_method(data: bytes) -> bytes:
-    end = data.find(b" ", 0, _VERB_BYTES_MAX)
-    verb = data[: max(end, 0)]
-    if verb not in VERBS:
-        if verb.isalpha() and verb.isupper():
-            raise WireError(405, verbs=sorted(verb.decode() for verb in VERBS))
+    end = data.find(b" ", 0, _METHOD_BYTES_MAX)
+    method = data[: max(end, 0)]
+    if method not in METHODS:
+        if method.isalpha() and method.isupper():
+            raise WireError(405, verbs=sorted(method.decode() for method in METHODS))
         raise WireError(400, _MALFORMED)
-    return verb
+    return method
 
 
 def _is_utf8(data: bytes) -> bool:
@@ -260,9 +264,9 @@ def _is_utf8(data: bytes) -> bool:
     return True
 
 
-def _validate_non_path_target(verb: bytes, target: str) -> None:
+def _validate_non_path_target(method: bytes, target: str) -> None:
     """Raise WireError unless a non-path target is `*` for OPTIONS or has a valid host (RFC 9112, section 3.2)."""
-    if target == "*" and verb == b"OPTIONS":
+    if target == "*" and method == b"OPTIONS":
         return
     try:
         parts = urlsplit(target)
@@ -301,11 +305,11 @@ def _read_body_length(headers: CIMultiDictProxy[str], *, is_http_11: bool) -> in
     return int(content_length)
 
 
-def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_max: int) -> RequestHead:
+def _build_head(method: bytes, callbacks: _HeadCallbacks, version: str, headers_max: int) -> RequestHead:
     headers = _build_headers(callbacks.headers, headers_max)
     target = callbacks.target.decode()
     if not target.startswith("/"):
-        _validate_non_path_target(verb, target)
+        _validate_non_path_target(method, target)
         if (authority := _AUTHORITY.match(target)) is not None:
             target = target[authority.end() :]
     if not version.startswith("1."):
@@ -314,7 +318,9 @@ def _build_head(verb: bytes, callbacks: _HeadCallbacks, version: str, headers_ma
     if is_http_11 and "Host" not in headers:
         raise WireError(400, _MALFORMED)
     length = _read_body_length(headers, is_http_11=is_http_11)
-    head = RequestHead(verb.decode("ascii"), target, headers, length, keeps_alive=is_http_11 and callbacks.keeps_alive)
+    head = RequestHead(
+        method.decode("ascii"), target, headers, length, keeps_alive=is_http_11 and callbacks.keeps_alive
+    )
     head.supports_chunked = is_http_11
     if (expectation := headers.get("Expect")) is not None and is_http_11:
         if expectation.lower() != "100-continue":

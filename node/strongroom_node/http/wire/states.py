@@ -45,7 +45,7 @@ REQUEST_STARTED: Final[Transitions] = {HEAD: RESPONDING, BODY: RESPONDING, RELAY
 RESPONSE_SENT: Final[Transitions] = {HEAD: HEAD, BODY: HEAD, RESPONDING: RESPONDED}
 TASK_ENDED: Final[Transitions] = {RESPONDED: HEAD}
 
-# An upload. `RESPONSE_SENT` has no transition for it, because the rest of its body would be parsed as the next request.
+# An upload. `RESPONSE_SENT` has no transition from `UPLOADING`: the remaining body would be parsed as the next request.
 UPLOAD_STARTED: Final[Transitions] = {HEAD: UPLOADING}
 UPLOAD_READ: Final[Transitions] = {UPLOADING: RESPONDING}
 

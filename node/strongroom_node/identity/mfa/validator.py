@@ -23,7 +23,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.web import WebRequestFailed
 
 SERVICE_ATTEMPTS_MAX: Final = 5
-"""Number of unapproved requests to a user's device before backoff starts."""
+"""Number of failed attempts with an external MFA service before backoff starts."""
 SERVICE_BACKOFF_SECONDS: Final = 30.0
 
 
@@ -84,7 +84,7 @@ class MFAValidator:
     async def validate_all(self, names: Iterable[str], user: LoginUser, factors: Factors) -> None:
         """Validate every method, given by name or ID. Raises PermissionDenied with the reason.
 
-        No passcode is used up and no push is sent unless the caller has sent credentials for all methods.
+        No passcode is consumed and no push is sent unless the caller has sent credentials for all methods.
         """
         methods = {method.id: method for method in map(self._require_method, names)}
         if missing := [method for method in methods.values() if _find_passcodes(method, factors) is None]:

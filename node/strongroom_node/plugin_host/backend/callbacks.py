@@ -18,7 +18,7 @@ from strongroom_storage.transaction import Transaction
 
 
 class MountCallbacks:
-    """The callbacks of one instance. They all fail once `is_alive` returns False."""
+    """The callbacks of one plugin instance. They all fail once `is_alive` returns False."""
 
     def __init__(self, engine: Engine, *, is_alive: Callable[[], bool]) -> None:
         self._view = engine.view
@@ -28,8 +28,8 @@ class MountCallbacks:
         self.request_contexts: list[Context] = []
         """The contexts of the client requests in flight.
 
-        A callback does not name its request, so a write runs in the latest context. The namespace's limits then apply
-        to the write. They do not apply while only revocations or periodic work are in flight.
+        A callback does not identify its request, so a storage write runs in the latest request's context, where the
+        namespace's limits apply. The limits do not apply while only revocations or periodic work are in flight.
         """
 
     def declare(self) -> Callbacks:
@@ -54,7 +54,7 @@ class MountCallbacks:
         }
 
     def _require_alive(self) -> None:
-        """Reject a backend whose caches may be stale. Nothing may be awaited between this and the access."""
+        """Reject a backend whose caches may be stale. Do not await between this check and the guarded access."""
         if not self._is_alive() or not self._system.is_mounted():
             raise Unavailable("this backend has been replaced or disabled, or its node is no longer active")
 

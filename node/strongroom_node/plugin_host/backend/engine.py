@@ -181,13 +181,13 @@ class PluginEngine(Engine):
                 contexts = backend.callbacks.request_contexts
                 contexts[:] = [other for other in contexts if other is not context]
             try:
-                return await self._accept_reply(request, reply)
+                return await self._process_reply(request, reply)
             except (RequestError, StorageError):
                 if reply.response is not None and reply.response.secret is not None:
                     await self._revoke_unleased_secret(request, reply.response.secret, reply.response.data)
                 raise
 
-    async def _accept_reply(self, request: Request, reply: messages.RequestReply) -> Response | None:
+    async def _process_reply(self, request: Request, reply: messages.RequestReply) -> Response | None:
         """Validate and convert a reply. The lease is stored last, so an error leaves no lease behind."""
         is_login = request.declaration is paths.UNAUTHENTICATED
         data = responses.decode_data(self._name, reply, is_login=is_login)
@@ -196,7 +196,7 @@ class PluginEngine(Engine):
         if request.operation is Operation.LIST:
             responses.require_key_list(self._name, data)
         response = responses.build_response(self._name, message, data, wrap_ttl=request.wrap_ttl)
-        request.wrap_ttl = request.wrap_ttl and response.wrap_ttl  # the wrapper prefers the request's TTL
+        request.wrap_ttl = request.wrap_ttl and response.wrap_ttl  # response wrapping prefers the request's TTL
         if message.auth is not None:
             if not (is_login and self.mount.is_auth):
                 raise PluginFailed(self._name, "only a login path of an auth method may return a token")
@@ -223,7 +223,7 @@ class PluginEngine(Engine):
             _log.error("secret has no lease and was not revoked", path=request.path, error=type(error).__name__)
 
     async def handle_help(self, request: Request) -> Response:
-        """Return the plugin's help. As in Vault, it has no envelope."""
+        """Return the plugin's help. As in Vault, it is not nested under `data`."""
         async with self._use_backend() as backend:
             reply = await backend.send(requests.build_client_request(self.mount, request))
         return build_plain_response(responses.decode_data(self._name, reply) or {})
@@ -269,7 +269,7 @@ class PluginEngine(Engine):
         if reply.response is None or (auth := reply.response.auth) is None:
             raise BadRequest("the auth method did not renew the token")
         groups = responses.list_group_names(auth)
-        has_groups = bool(groups) or "groups" in request.secret_data  # a takeover may not have carried them
+        has_groups = bool(groups) or "groups" in request.secret_data  # a login migrated from Vault may lack them
         token = responses.build_token_params(self._name, auth)
         return Response(login=Renewal(token=token, groups=groups if has_groups else None))
 

@@ -56,7 +56,7 @@ def build_client_request(mount: Mount, request: Request) -> PluginRequest:
     if request.wrap_ttl:
         message.wrap_info = messages.PluginWrapInfo(int(request.wrap_ttl * NANOSECONDS))
     if (entry := request.auth) is not None:
-        # The plugin knows the mount's UUID, so a token that an operator chose is salted by the token store first.
+        # Hash the salted ID: the plugin knows the mount's UUID, and could otherwise guess an operator-chosen token.
         message.client_token = hmac.digest(mount.uuid.encode(), (entry.key or request.token).encode(), "sha256").hex()
         message.client_token_accessor = entry.accessor
         message.display_name = entry.display_name

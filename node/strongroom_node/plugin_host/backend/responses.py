@@ -89,7 +89,7 @@ def decode_data(name: str, reply: messages.RequestReply, *, is_login: bool = Fal
 def build_response(
     name: str, message: messages.PluginResponse, data: dict[str, Any] | None, *, wrap_ttl: float = 0.0
 ) -> Response:
-    """Convert a response without its secret and its login. The pipeline removes the headers that are not allowed.
+    """Convert a response, except for its secret and its login. The pipeline removes the headers that are not allowed.
 
     `wrap_ttl` is the client's wrapping TTL, which the plugin may shorten.
     A raw body that must be wrapped stays in the data, because the pipeline would return it unwrapped.

@@ -65,7 +65,7 @@ class DatabaseBackend(ClusterComponents):
             store, store.restorer, self, core.seal_manager.key_store, self.get_active_address
         )
         self.is_frozen = False
-        self.peers = self.snapshot_services = self.drill_cluster = self
+        self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self._bootstrap_timer: asyncio.TimerHandle | None = None
@@ -128,7 +128,7 @@ class DatabaseBackend(ClusterComponents):
             await self.log.wait_for_change(deadline - loop.time())
 
     async def leave(self) -> None:
-        """Stop participating in the cluster. The node continues to follow the database."""
+        """Stop participating in the cluster. The node continues to apply new log entries from the database."""
         self.snapshots.stop()
         await self.restorer.stop()
         await self._release_leadership()
@@ -318,7 +318,7 @@ class DatabaseBackend(ClusterComponents):
         return descriptions
 
     def _read_status(self) -> NodeStatus:
-        """Return this node's status. The disk fields describe the local store's disk, which has no reserve."""
+        """Return this node's status. The disk fields describe the local store's disk; no space is reserved on it."""
         return NodeStatus(
             applied_index=self.log.applied_index,
             disk_status="full" if self.log.is_blocked_by_full_disk else "ok",

@@ -26,11 +26,15 @@ class RaftBackend(RaftCluster):
     def __init__(self, store: RaftStore, core: "Core", hooks: GatewayHooks) -> None:
         node_info = build_node_info(store.settings.node_id, core)
         super().__init__(
-            store, node_info, build_hooks(core, hooks), events=core, autopilot_seconds=core.config.autopilot_seconds
+            store,
+            node_info,
+            build_hooks(core, hooks),
+            events=core,
+            autopilot_interval_seconds=core.config.autopilot_seconds,
         )
         self._core = core
         self._readiness = ReadinessProbe(store.log)
-        self.peers = self.snapshot_services = self.drill_cluster = self
+        self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
 
     @property

@@ -3,9 +3,9 @@
 | Outcome of a call | Effect in the cloud | Handling |
 |---|---|---|
 | 429 | none | Retried after `Retry-After`, or after 1, 2 and 4 s with jitter; then CloudThrottled |
-| A rate limit that the body names | none | Retried like a 429, with twice the delays |
-| A concurrent change that the body names | none | Retried like a 429, whatever the status; then CloudError |
-| An exhausted quota that the body names | none | CloudError, whatever the status |
+| A rate limit, reported in the body | none | Retried like a 429, with twice the delays |
+| A concurrent change, reported in the body | none | Retried like a 429, whatever the status; then CloudError |
+| An exhausted quota, reported in the body | none | CloudError, whatever the status |
 | 5xx or 408 | unknown | Retried like a 429 if idempotent, then SystemUnreachable; otherwise CloudOutcomeUnknown |
 | Lost connection | unknown | Retried once if idempotent, then SystemUnreachable; otherwise CloudOutcomeUnknown |
 | Timeout | unknown | SystemUnreachable, without a retry |
@@ -56,7 +56,7 @@ default_clock: Clock = SystemClock()
 
 
 class ErrorCause(Enum):
-    """A cause that the body of an error names, and that its status does not reveal. The call had no effect."""
+    """A cause that is reported in the body of an error response, not by its status. The call had no effect."""
 
     RATE_LIMIT = auto()
     CONFLICT = auto()
@@ -249,9 +249,9 @@ class RESTClient:
             await self.clock.sleep(min(delay, remaining))
             delay = CONSISTENCY_BACKOFF.increase_delay(delay)
 
-    def compute_deadline(self, seconds: float = CONSISTENCY_TIMEOUT_SECONDS) -> float:
+    def compute_deadline(self, timeout_seconds: float = CONSISTENCY_TIMEOUT_SECONDS) -> float:
         """Return a deadline for `retry_until_consistent`."""
-        return self.clock.monotonic() + seconds
+        return self.clock.monotonic() + timeout_seconds
 
     async def close(self) -> None:
         """Close the pooled connections. Calls in flight finish."""

@@ -37,7 +37,7 @@ class TokenCache:
             if self._token is not None and self._clock.monotonic() < self._refresh_at:
                 return self._token.value
             if self._failure is not None and self._failure is not earlier_failure:
-                raise self._failure  # otherwise each waiting caller would add another timeout to the queue
+                raise self._failure  # otherwise each waiting caller would fetch and time out in turn
             started_at = self._clock.monotonic()
             try:
                 token = await self._fetch()

@@ -1,4 +1,4 @@
-"""Splits a handler's loop over many records into slices, so that other requests run in between.
+"""Splits a handler's loop over many records into time slices, so that other requests run in between.
 
     async for name in pace(ROLES.names(engine.view)):
         ...
@@ -24,7 +24,7 @@ SLICE_SECONDS: Final = 0.003
 KEY_COST: Final = 0.01
 """The cost of counting one key, relative to that of a record."""
 
-PLAIN_RECORDS_MAX: Final = 1000
+PRE_ENCODE_THRESHOLD_RECORDS: Final = 1000
 """The record count above which a response is pre-encoded. Encoding that many takes 1.5 ms, and auditing repeats it."""
 
 
@@ -65,9 +65,9 @@ async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
         await pacer.add_work(cost)
 
 
-def encode_if_many(details: dict[str, Any], record_count: int) -> dict[str, Any] | msgspec.Raw:
+def pre_encode_if_many_records(details: dict[str, Any], record_count: int) -> dict[str, Any] | msgspec.Raw:
     """Return one record's details for a response, pre-encoded as JSON if the response has many records.
 
     This moves the encoding into the slices, and leaves the garbage collector few objects to visit.
     """
-    return msgspec.Raw(msgspec.json.encode(details)) if record_count > PLAIN_RECORDS_MAX else details
+    return msgspec.Raw(msgspec.json.encode(details)) if record_count > PRE_ENCODE_THRESHOLD_RECORDS else details

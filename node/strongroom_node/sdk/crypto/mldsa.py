@@ -26,7 +26,7 @@ _SEED_AND_EXPANDED_KEY: Final = re.compile(
     rb"\x04\x82..\x30\x82..\x04\x20(?P<seed>.{32})\x04\x82",
     re.DOTALL,
 )
-"""PKCS#8 in the form `both` of RFC 9881, section 6. The header is the version and the algorithm."""
+"""PKCS#8 with both the seed and the expanded key (RFC 9881, section 6). The header is the version and algorithm."""
 
 
 def remove_expanded_key(der: bytes) -> bytes:

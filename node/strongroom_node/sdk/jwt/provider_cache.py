@@ -37,7 +37,7 @@ class ProviderCache(Generic[T]):
         return self._cached
 
     async def get(self, is_enough: Callable[[T], bool] = lambda _: True) -> T:
-        """Return the response, refreshing it first if it is stale or fails `is_enough`.
+        """Return the response, refreshing it first if it has expired or the predicate `is_enough` rejects it.
 
         The refresh is skipped if one was attempted within REFRESH_INTERVAL_SECONDS_MIN. Raises UpstreamFailed if there
         is no response, or only one older than STALE_SECONDS_MAX.

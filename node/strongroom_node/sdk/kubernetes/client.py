@@ -19,9 +19,9 @@ get_tls_context = lru_cache(maxsize=32)(web.create_tls_context)
 
 @dataclass(frozen=True, slots=True)
 class KubernetesClient:
-    """A client of the API at the URL `base`. `bearer_source` names the origin of the bearer token in error messages."""
+    """A client of the Kubernetes API. `bearer_source` names the origin of the bearer token in error messages."""
 
-    base: str
+    base_url: str
     bearer: str = field(repr=False)
     bearer_source: str
     tls: ssl.SSLContext | None
@@ -32,31 +32,34 @@ class KubernetesClient:
         headers = {"Authorization": f"Bearer {self.bearer}", "Accept": "application/json"}
         if body is not None:
             headers["Content-Type"] = "application/json"
-        return await self.send_request(method, self.base + path, headers=headers, body=body, tls=self.tls)
+        return await self.send_request(method, self.base_url + path, headers=headers, body=body, tls=self.tls)
 
 
-def create_client(host: str, ca_cert: str, token: str, *, setting: str, may_use_pod: bool) -> KubernetesClient:
-    """Create a client, whose `bearer` is empty if there is no token. `setting` names the field that holds `token`.
+def create_client(
+    host: str, ca_cert: str, token: str, *, token_field: str, may_use_pod_credentials: bool
+) -> KubernetesClient:
+    """Create a client, whose `bearer` is empty if there is no token. `token_field` is the config field of `token`.
 
-    With `may_use_pod`, missing credentials are read from the pod. Do not cache the client, because Kubernetes rotates
-    them. Raises BadRequest for an invalid host, and UpstreamFailed for an invalid CA certificate.
+    With `may_use_pod_credentials`, a missing token or CA certificate is read from the pod. Do not cache the client,
+    because Kubernetes rotates both. Raises BadRequest for an invalid host, and UpstreamFailed for an invalid CA
+    certificate.
     """
     bearer = token.strip()
-    source = setting if bearer else "the service account of this node's pod"
-    if may_use_pod:
+    source = token_field if bearer else "the service account of this node's pod"
+    if may_use_pod_credentials:
         bearer = bearer or _read_pod_file("token")
         ca_cert = ca_cert or _read_pod_file("ca.crt")
-    base, tls = build_base_url(host), None
-    if base.startswith("https:"):
+    base_url, tls = build_base_url(host), None
+    if base_url.startswith("https:"):
         try:
             tls = get_tls_context(ca_cert)
         except ValueError as error:
             raise UpstreamFailed("kubernetes_ca_cert contains no certificate") from error
-    return KubernetesClient(base, bearer, source, tls)
+    return KubernetesClient(base_url, bearer, source, tls)
 
 
 def build_base_url(host: str) -> str:
-    """Return the API's base URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
+    """Return the API's URL, using HTTPS if no scheme is provided. Raise BadRequest if it is invalid."""
     try:
         return web.parse_base_url(host if "://" in host else f"https://{host}")
     except ValueError as error:

@@ -8,8 +8,8 @@ from msgspec import inspect
 
 T = TypeVar("T")
 
-EXPANSION_MAX: Final = 4
-"""How many times larger than the longest permitted text a document may become through YAML aliases."""
+ALIAS_EXPANSION_FACTOR_MAX: Final = 4
+"""The maximum size of a document after its YAML aliases are expanded, as a multiple of `characters_max`."""
 
 _TIMESTAMP: Final = "tag:yaml.org,2002:timestamp"
 
@@ -21,7 +21,7 @@ class _Loader(yaml.SafeLoader):
 _Loader.add_constructor(_TIMESTAMP, lambda _loader, node: node.value)
 
 
-def decode_document(text: str, kind: type[T], characters_max: int) -> T:
+def decode_document(text: str, target_type: type[T], characters_max: int) -> T:
     """Decode a document. Raises ValueError.
 
     The case of field names is ignored, a null field counts as omitted, and any scalar is accepted for a string.
@@ -29,12 +29,12 @@ def decode_document(text: str, kind: type[T], characters_max: int) -> T:
     if len(text) > characters_max:
         raise ValueError(f"the text exceeds {characters_max} characters")
     try:
-        document = _load_document(text.removeprefix("\ufeff"), EXPANSION_MAX * characters_max)
+        document = _load_document(text.removeprefix("\ufeff"), ALIAS_EXPANSION_FACTOR_MAX * characters_max)
     except (RecursionError, LookupError, AttributeError, OverflowError):  # PyYAML's errors for some invalid scalars
         raise ValueError("the text is neither JSON nor YAML") from None
     except yaml.YAMLError as error:
         raise ValueError(" ".join(str(error).split())) from None
-    return msgspec.convert(_normalize_value(document, inspect.type_info(kind)), kind)
+    return msgspec.convert(_normalize_value(document, inspect.type_info(target_type)), target_type)
 
 
 def _load_document(text: str, size_max: int) -> Any:
@@ -64,8 +64,8 @@ def _require_bounded_expansion(root: yaml.Node, size_max: int) -> None:
             pending_nodes += node.value
 
 
-def _normalize_value(value: Any, kind: inspect.Type) -> Any:
-    match kind, value:
+def _normalize_value(value: Any, target_type: inspect.Type) -> Any:
+    match target_type, value:
         case inspect.UnionType(types=(first, *_)), _:
             return _normalize_value(value, first)
         case inspect.StructType(fields=fields), dict():

@@ -17,7 +17,7 @@ BUSY_MAX: Final = 64
 
 IDLE_MAX: Final = 8
 IDLE_SECONDS_MAX: Final = 30.0
-"""How long an idle connection stays in the pool. Few directories and firewalls close one sooner."""
+"""How long an idle connection stays in the pool. Most directories and firewalls have longer idle timeouts."""
 
 
 class Unreachable(DirectoryFailed):
@@ -39,17 +39,17 @@ class Directory:
         self._idle: dict[Connection, asyncio.TimerHandle] = {}
         self._busy_count = 0
 
-    async def run(self, work: Callable[[Connection], Awaitable[T]], *, is_change: bool = False) -> T:
+    async def run(self, work: Callable[[Connection], Awaitable[T]], *, is_write: bool = False) -> T:
         """Run `work` on an idle connection, and retry once on a new connection if the idle one was closed.
 
-        A write (`is_change`) always gets a new connection, because its outcome is unknown if the connection drops.
+        A write always gets a new connection, because its outcome is unknown if the connection drops.
         Raises Unavailable if too many connections are busy, Unreachable, and whatever `work` raises.
         """
         if self._busy_count >= BUSY_MAX:
             raise Unavailable("too many logins are waiting for the directory; try again later")
         self._busy_count += 1
         try:
-            idle_connection = None if is_change else self._pop_idle_connection()
+            idle_connection = None if is_write else self._pop_idle_connection()
             if idle_connection is not None:
                 try:
                     return await self._run_on_connection(idle_connection, work)

@@ -11,7 +11,10 @@ from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, encode_boolean, encod
 FILTER_CHARACTERS_MAX: Final = 8192
 DEPTH_MAX: Final = 32
 _TEMPLATE_STEPS_MAX: Final = 10_000
-"""Maximum evaluation steps of a template, which every login renders. Enough for the longest filter of only fields."""
+"""Maximum evaluation steps of a template, which every login renders.
+
+The limit is sufficient for a filter of the maximum length that consists only of field references.
+"""
 
 _SET_OPERATOR_TAGS: Final = {"&": 0xA0, "|": 0xA1}
 _NOT: Final = 0xA2

@@ -25,7 +25,7 @@ _TLS_VERSIONS: Final = {
     "tls13": ssl.TLSVersion.TLSv1_3,
 }
 _DEFAULT_PORTS: Final = {"ldap": 389, "ldaps": 636}
-ALIASES: Final = {"never": 0, "searching": 1, "finding": 2, "always": 3}
+DEREF_ALIASES_VALUES: Final = {"never": 0, "searching": 1, "finding": 2, "always": 3}
 """The `derefAliases` value of each `dereference_aliases` setting (RFC 4511, section 4.5.1.3)."""
 _SECRET_FIELDS: Final = frozenset({"bindpass", "client_tls_cert", "client_tls_key"})
 
@@ -175,7 +175,7 @@ def parse_settings(request: Request, before: Settings, names: Iterable[str] = FI
             raise BadRequest(f"invalid '{name}'")
     if new_settings.tls_max_version < new_settings.tls_min_version:
         raise BadRequest("'tls_max_version' must be greater than or equal to 'tls_min_version'")
-    if new_settings.dereference_aliases not in ALIASES:
+    if new_settings.dereference_aliases not in DEREF_ALIASES_VALUES:
         raise BadRequest("'dereference_aliases' must be never, finding, searching or always")
     if bool(new_settings.client_tls_cert) != bool(new_settings.client_tls_key):
         raise BadRequest("both client_tls_cert and client_tls_key must be set in client_tls_config")
@@ -190,7 +190,7 @@ def parse_settings(request: Request, before: Settings, names: Iterable[str] = FI
 
 
 def check_group_filter(settings: Settings) -> str:
-    """Return a warning if the group filter is invalid or empty, or "". Vault stores any filter."""
+    """Return a warning if the group filter is invalid or empty, or "". Vault does not reject such a filter."""
     if settings.groupdn and settings.groupfilter == NO_GROUPS_FILTER and not settings.use_token_groups:
         return "groupfilter is empty, so users get no groups from the directory"
     try:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 from urllib.parse import quote
 
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.errors import UnsupportedPath
 
 NAME_CHARACTERS_MAX: Final = 256
@@ -15,7 +15,7 @@ _IGNORED_CHARACTERS: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f
 """Printable characters that directories ignore when they compare names (RFC 4518, section 2.2)."""
 
 _SHARP_S_MAX: Final = 3
-"""Occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
+"""Maximum occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
 
 PATH_METACHARACTERS: Final = "/+*"
 """Characters with a meaning in policy paths. A caller-chosen value in a templated path must not contain them."""
@@ -74,11 +74,12 @@ def list_legacy_spellings(username: str) -> tuple[str, ...]:
     return tuple(spelling for spelling in (username, username.upper()) if lower_case(spelling) == lower_case(username))
 
 
-def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> list[str]:
+@renamed_parameters(next_after="list_next_key")
+def list_stored_spellings(key: str, list_next_key: Callable[[str], list[str]]) -> list[str]:
     """Return a percent-encoded lowercase name, followed by its sigma variants that may be stored.
 
-    Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `next_after` lists the next stored key, so that
-    only prefixes of stored names are explored.
+    Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `list_next_key` returns the first stored key after
+    its argument, so that only prefixes of stored names are explored.
     """
     first, *segments = key.replace("%CF%82", "%CF%83").split("%CF%83")
     stored_spellings = [first]
@@ -86,7 +87,7 @@ def list_stored_spellings(key: str, next_after: Callable[[str], list[str]]) -> l
         stored_prefixes = [
             spelling
             for spelling in stored_spellings
-            if any(stored_name.startswith(spelling) for stored_name in next_after(spelling))
+            if any(stored_name.startswith(spelling) for stored_name in list_next_key(spelling))
         ]
         stored_spellings = [
             spelling + sigma + segment for spelling in stored_prefixes for sigma in ("%CF%82", "%CF%83")

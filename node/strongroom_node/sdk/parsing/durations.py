@@ -33,7 +33,7 @@ def _parse_text(text: str) -> float:
         raise DurationInvalid("duration text is too long")
     if _NUMBER.match(text):
         return float(text)
-    if not text.isascii():  # earlier releases accepted the digits of every script
+    if not text.isascii():  # earlier releases accepted any Unicode digit
         text = re.sub(r"\d", lambda digit: str(int(digit[0])), text)
     try:
         return durations.parse_duration(text) / durations.SECOND

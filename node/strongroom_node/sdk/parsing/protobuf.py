@@ -37,7 +37,7 @@ def decode_message(data: bytes) -> dict[int, list[WireValue]]:
     value: WireValue
     while offset < end:
         tag = data[offset]
-        if tag < 0x80:  # most tags and lengths have one byte, and a call would double the time
+        if tag < 0x80:  # most tags and lengths have one byte, and calling `read_varint` would double the time
             offset += 1
         else:
             tag, offset = read_varint(data, offset)

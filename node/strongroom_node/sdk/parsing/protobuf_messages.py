@@ -79,7 +79,7 @@ def parse_message(message_type: type[T], data: bytes) -> T:
 def _decode_fields(message_type: type[T], data: bytes) -> T:
     values = decode_message(_require_bytes(data))
     fields = {}
-    for name, number, _, codec, container, _ in _compile_fields(message_type):  # type: ignore[arg-type]  # classes hash
+    for name, number, _, codec, container, _ in _compile_fields(message_type):  # type: ignore[arg-type]  # hashable
         if items := values.get(number):
             fields[name] = codec.decode(items[-1]) if container is None else container(map(codec.decode, items))
     return message_type(**fields)

@@ -5,6 +5,7 @@ from functools import lru_cache
 from typing import Final
 
 MICROSECONDS: Final = 1_000_000
+"""Microseconds per second."""
 
 
 def micros(seconds: float) -> int:

@@ -67,11 +67,11 @@ class RotationTimes(NamedTuple):
             return Schedule(self.schedule, self.window).next_time(now)
         return now + self.period if self.period else 0.0
 
-    def compute_after_step(self, passwords: Passwords, now: float) -> float:
+    def compute_due_time_after_step(self, passwords: Passwords, now: float) -> float:
         """Return when the task is due after a request has stored a step of a rotation."""
         return now + RESUME_DELAY_SECONDS if passwords.next or passwords.refusals else self.compute_next(now)
 
-    def compute_after_write(self, passwords: Passwords, now: float) -> float:
+    def compute_due_time_after_write(self, passwords: Passwords, now: float) -> float:
         """Return when the task is due after its record was written.
 
         A period counts from the last rotation, so repeated writes cannot postpone it.
@@ -79,7 +79,7 @@ class RotationTimes(NamedTuple):
         if not passwords.changed_at:
             return now + RESUME_DELAY_SECONDS  # the request is about to set the first password
         if passwords.next or passwords.refusals or not self.period:
-            return self.compute_after_step(passwords, now)
+            return self.compute_due_time_after_step(passwords, now)
         return max(now, self.compute_next(min(passwords.changed_at, now)))  # `changed_at` may be in the future
 
     def find_next_window(self, passwords: Passwords, now: float) -> float | None:
@@ -141,10 +141,10 @@ class RotationScheduler(Generic[R]):
         records: Records[R],
         *,
         noun: str,
-        get_system: Callable[[str, R], str] = lambda _name, _record: "",
+        get_system_name: Callable[[str, R], str] = lambda _name, _record: "",
         on_rotated: Callable[[Engine, Transaction, str], None] | None = None,
     ) -> None:
-        """Declare the tasks. `noun` names a record in errors; `get_system` returns its external system's name.
+        """Declare the tasks. `noun` names a record in errors; `get_system_name` names its external system.
 
         `on_rotated` receives a record's name, in the transaction that changes the credentials that clients read.
         """
@@ -152,7 +152,7 @@ class RotationScheduler(Generic[R]):
         self.task = task
         self._records = records
         self._noun = noun
-        self._get_system = get_system
+        self._get_system = get_system_name
         self._locks: WeakValueDictionary[tuple[Engine, str], asyncio.Lock] = WeakValueDictionary()
 
     def get_lock(self, engine: Engine, name: str) -> asyncio.Lock:
@@ -169,7 +169,7 @@ class RotationScheduler(Generic[R]):
         if record is None:
             engine.system.schedule(tx, self.task, name, 0)
         else:
-            due_time = record.rotation_times.compute_after_write(record.passwords, engine.system.now())
+            due_time = record.rotation_times.compute_due_time_after_write(record.passwords, engine.system.now())
             engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, record))
 
     async def replace_existing(self, engine: Engine, name: str, record: R | None) -> None:
@@ -193,7 +193,7 @@ class RotationScheduler(Generic[R]):
             if self._on_rotated is not None and after.given != before.given:
                 self._on_rotated(engine, tx, name)
             if not is_task:
-                due_time = updated_record.rotation_times.compute_after_step(after, engine.system.now())
+                due_time = updated_record.rotation_times.compute_due_time_after_step(after, engine.system.now())
                 engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, updated_record))
         await tx.commit()
 

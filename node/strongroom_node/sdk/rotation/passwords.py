@@ -110,7 +110,7 @@ class RotationTarget(Protocol):
         """Store `after`, or raise if the stored record is no longer `before`."""
 
     async def set_password(self, username: str, password: str) -> None:
-        """Change the password. Raise PasswordRejected, which discards it, only if the account does not have it.
+        """Change the password. PasswordRejected discards the password, so raise it only if the password is not set.
 
         In a resumed rotation, an earlier attempt may have set the password that the system now rejects.
         """

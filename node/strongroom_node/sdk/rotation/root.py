@@ -26,7 +26,7 @@ from strongroom_storage.transaction import Transaction
 
 RESUME_DELAY_SECONDS: Final = 30.0
 """The delay after which the task resumes a rotation that its request did not finish."""
-LOST_KEY_SECONDS: Final = 600.0
+ORPHANED_KEY_DELETION_DELAY_SECONDS: Final = 600.0
 """The delay after which a key whose secret was never stored is deleted. By then the cloud lists the key."""
 
 Change = TypeVar("Change")
@@ -57,7 +57,7 @@ class RootRotation(ABC, Generic[Change]):
     """How long the old key remains valid after the switch."""
 
     def __init__(self, engine: Engine, change_type: type[Change]) -> None:
-        """Create the lock that serializes rotations: two at once would delete each other's keys."""
+        """Create the lock that serializes rotations: concurrent ones would delete each other's keys."""
         self.view, self.system = engine.view, engine.system
         self.lock = asyncio.Lock()
         self._pending = Records("root-rotation", change_type)
@@ -95,7 +95,7 @@ class RootRotation(ABC, Generic[Change]):
     async def record_attempt(self, change: Change) -> None:
         """Store the name of a key before it is created, so that the key is deleted if its secret is never stored."""
         with self.view.transaction() as tx:
-            self._attempt_name = self._schedule_deletion(tx, change, RootKey.NEW, LOST_KEY_SECONDS)
+            self._attempt_name = self._schedule_deletion(tx, change, RootKey.NEW, ORPHANED_KEY_DELETION_DELAY_SECONDS)
         await tx.commit()
 
     async def rotate(self, *, is_scheduled: bool = False) -> tuple[Change, list[str]]:
@@ -105,7 +105,7 @@ class RootRotation(ABC, Generic[Change]):
         async with self.lock:
             change = self._pending.get(self.view)
             if change is not None and self.find_configured_key(change) is None:
-                await self._finish()  # the pending rotation was for other keys; the current key still needs one
+                await self._finish()  # the pending rotation was for other keys; the current key must still be rotated
                 change = None
             if change is None:
                 change = await self._start()
@@ -118,7 +118,7 @@ class RootRotation(ABC, Generic[Change]):
             return change, []
 
     async def resume(self) -> None:
-        """Finish a rotation, or abandon it if the new key was deleted: by now the cloud would list the key."""
+        """Finish a rotation, or abandon it if the cloud still does not list the new key, which means it was deleted."""
         async with self.lock:
             try:
                 await self._finish()
@@ -127,7 +127,7 @@ class RootRotation(ABC, Generic[Change]):
                 if change is None or await self.has_new_key(change):
                     raise
                 await self._clear_pending_rotation(
-                    change, RootKey.NEW, LOST_KEY_SECONDS if self.overlap_seconds else 0.0
+                    change, RootKey.NEW, ORPHANED_KEY_DELETION_DELAY_SECONDS if self.overlap_seconds else 0.0
                 )
 
     async def run_deletion(self, name: str) -> None:
@@ -148,7 +148,9 @@ class RootRotation(ABC, Generic[Change]):
         """
         async with self.lock:
             if (pending := self._pending.get(self.view)) is not None:
-                await self._clear_pending_rotation(pending, self._select_unneeded_key(pending), LOST_KEY_SECONDS)
+                await self._clear_pending_rotation(
+                    pending, self._select_unneeded_key(pending), ORPHANED_KEY_DELETION_DELAY_SECONDS
+                )
         for name, change in self._deletions.all(self.view).items():
             try:
                 await self.run_deletion(name)

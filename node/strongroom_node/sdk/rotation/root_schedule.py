@@ -23,7 +23,7 @@ from strongroom_storage.transaction import Transaction
 PERIOD_SECONDS_MIN: Final = 600
 """Minimum rotation period. A replaced key remains for ten minutes, so keys would pile up with a shorter period."""
 INTERVALS_CHECKED: Final = 12
-"""How many upcoming intervals are compared. Enough for a daily schedule's weekend, or a year of a monthly one."""
+"""How many upcoming intervals are compared. They span a weekend if rotation is daily, or a year if monthly."""
 
 FIELDS: Final[dict[str, Field]] = {
     "rotation_period": Duration("Interval between root rotations, at least ten minutes; 0 for none."),

@@ -25,7 +25,7 @@ from strongroom_node.sdk.web.response import (
 )
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
-"""How long a pool keeps an idle connection: less than the 5 seconds of the strictest common servers."""
+"""How long a pool keeps an idle connection: less than 5 seconds, the shortest common keep-alive timeout."""
 
 
 class _PublicAddressResolver(AbstractResolver):
@@ -59,7 +59,7 @@ async def _create_connector(url: str, named_by: str, proxy: str | None) -> aioht
     try:
         is_allowed = is_public(target_url.host or "")
     except ValueError:
-        is_allowed = True  # a name: the resolver decides
+        is_allowed = True  # a host name: the resolver checks its addresses
     if target_url.scheme != "https" or not is_allowed:
         raise WebRequestFailed(INTERNAL_ADDRESS_MESSAGE)
     if proxy is None:

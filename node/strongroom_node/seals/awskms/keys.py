@@ -17,7 +17,7 @@ from strongroom_storage.seal.wrapped import WrappedKey
 V = TypeVar("V")
 
 CALL_TIMEOUT_SECONDS: Final = 20.0
-"""Timeout for an entire call: possibly the metadata service and assuming a role, then two attempts."""
+"""Timeout for an entire call: any requests to the metadata service and to STS, then up to two attempts at KMS."""
 
 _ATTEMPT_CONFIG: Final = {
     "connect_timeout": 5,

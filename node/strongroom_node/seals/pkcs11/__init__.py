@@ -28,7 +28,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     for name, reason in UNUSED_SETTINGS.items():
         if stanza.get_string(name):
             _log.warning("seal setting has no effect", setting=name, reason=reason)
-    from strongroom_node.seals.pkcs11.keys import HSMKeyService  # noqa: PLC0415 -- loads the extra
+    from strongroom_node.seals.pkcs11.keys import HSMKeyService  # noqa: PLC0415 -- loads python-pkcs11
 
     return KMSSeal(KIND, HSMKeyService(parsed_settings))
 

@@ -56,7 +56,7 @@ class HSMKeyService:
         key = _select_key(keys, SealRefused("the token has no key with this key_label and key_id for the mechanism"))
         mechanism = _choose_mechanism(configured_key, key)
         reference = replace(configured_key, mechanism=mechanism)
-        if mechanism != RSA_OAEP:  # the private half of a pair may have another label or ID
+        if mechanism != RSA_OAEP:  # an RSA private key may have a different label or ID than its public key
             reference = replace(reference, id=key.id)
         nonce = random_bytes(_get_nonce_size(mechanism)) if mechanism != RSA_OAEP else b""
         return WrappedKey(reference.encode(), nonce + key.encrypt(data_key, **_build_parameters(reference, nonce)))
@@ -84,7 +84,7 @@ def _choose_mechanism(reference: KeyReference, key: Any) -> int:
 
 
 def _find_keys(session: Session, reference: KeyReference, rsa_class: ObjectClass) -> list[Any]:
-    """Return the AES or RSA keys that match a reference. `rsa_class` selects the half of a key pair."""
+    """Return the AES or RSA keys that match a reference. `rsa_class` selects the public or the private key."""
     names = {Attribute.LABEL: reference.label, Attribute.ID: reference.id}
     query: dict[Attribute, Any] = {attribute: value for attribute, value in names.items() if value}
     aes = {Attribute.CLASS: ObjectClass.SECRET_KEY, Attribute.KEY_TYPE: KeyType.AES}

@@ -38,7 +38,7 @@ _PIN_ERRORS: Final = (pkcs11.PinExpired, pkcs11.PinIncorrect, pkcs11.PinInvalid,
 
 _retained_library_ids: Final[set[int]] = set()
 _libraries: Final[dict[str, tuple[str, threading.Lock]]] = {}
-"""The first spelling of each library's path, and the lock that serializes its calls, by real path.
+"""Maps each library's real path to the path it was first loaded by, and to the lock that serializes its calls.
 
 A vendor's library need not be thread-safe, can be initialized only once, and has one login state for the process.
 """

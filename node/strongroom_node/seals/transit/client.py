@@ -11,7 +11,7 @@ from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
-"""Timeout for one call, during which the ceremony lock may be held. A healthy server responds in milliseconds."""
+"""Timeout for one call, which may block init, unseal and rekey. A healthy server responds in milliseconds."""
 
 RESPONSE_BYTES_MAX: Final = 64 << 10
 """Maximum response size: about a hundred times the size of a real response."""

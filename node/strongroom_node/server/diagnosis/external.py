@@ -13,7 +13,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.seals import create_seals
-from strongroom_node.storages.membership import build_join_targets
+from strongroom_node.storages.raft_settings import build_join_targets
 from strongroom_node.storages.registry import find_storage
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid

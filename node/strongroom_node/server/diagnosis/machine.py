@@ -13,7 +13,7 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.process import hardening
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.plan import get_storage_directory
-from strongroom_node.storages.membership import require_own_data
+from strongroom_node.storages.raft_settings import check_data_owner
 from strongroom_storage import process_memory
 from strongroom_storage.memory_file import check_memory_files
 
@@ -24,7 +24,7 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "g
 """Network file systems, where memory-mapped data may change or vanish under a running server."""
 
 _LOST_AND_FOUND: Final = "lost+found"
-"""A root-owned directory at the top of a dedicated file system; the ownership check skips it."""
+"""A root-owned directory at the top of a dedicated file system; `check_readability` skips it."""
 
 _OWNERSHIP_REPAIR: Final = (
     "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {directory}"
@@ -66,7 +66,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     if directory is None:
         return
     ancestor = find_existing_ancestor(directory)
-    if finding := check_directory(directory) or check_ownership(directory):
+    if finding := check_directory(directory) or check_readability(directory):
         yield finding
         return
     if directory.is_dir() and (owner := directory.stat().st_uid) != os.geteuid():
@@ -75,7 +75,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     raft = None if config.storage is None else config.storage.raft
     if raft is not None and raft.node_id:
         try:
-            require_own_data(directory, raft.node_id)
+            check_data_owner(directory, raft.node_id)
         except ConfigInvalid as error:
             yield failure("storage", str(error), "Check whether this is another node's configuration.")
     disk = shutil.disk_usage(ancestor)
@@ -130,7 +130,7 @@ def check_directory(directory: Path) -> Finding | None:
     return None
 
 
-def check_ownership(
+def check_readability(
     directory: Path, may_read: Callable[[Path], bool] = lambda path: os.access(path, os.R_OK)
 ) -> Finding | None:
     """Return a failure for the first unreadable path in a directory, such as one left by a server run as root."""

@@ -18,8 +18,8 @@ from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
 from strongroom_node.server.certificates import load_stored_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.listeners import build_listener_settings
-from strongroom_node.server.plan import WILDCARDS
-from strongroom_node.storages.membership import extract_dial_address
+from strongroom_node.server.plan import WILDCARD_HOSTS
+from strongroom_node.storages.raft_settings import extract_dial_address
 
 VALIDITY_DAYS_MIN: Final = 30
 """A certificate that expires within this many days should be renewed, as most CAs also recommend."""
@@ -115,7 +115,7 @@ def check_addresses(config: ServerConfig) -> Iterator[Finding]:
         repair = f"Set {name} to the address at which other machines reach this node."
         if not address:
             yield warning("address", f"{name} is not set, and other nodes need it", repair)
-        elif _parse_host(address) in WILDCARDS:
+        elif _parse_host(address) in WILDCARD_HOSTS:
             yield warning("address", f"{name} is {address}, which clients cannot connect to", repair)
     if not is_standalone:
         yield from _check_cluster_port(config)

@@ -7,11 +7,11 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.server.self_init.survey import DISCOVERY_REASON, check_stanzas
-from strongroom_node.storages.membership import build_join_targets
+from strongroom_node.storages.raft_settings import build_join_targets
 
 
 def check_initialize(config: ServerConfig, environ: Mapping[str, str]) -> Finding:
-    """Check that an empty node could run the stanzas."""
+    """Check that an uninitialized node could run the stanzas."""
     try:
         check_stanzas(config, ValueEvaluator(environ))
     except ConfigInvalid as error:

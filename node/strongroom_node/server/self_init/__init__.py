@@ -1,1 +1,1 @@
-"""Initialization from the `initialize` stanzas (ADR 0064). The server imports this package only if it has some."""
+"""Initialization from the `initialize` stanzas (ADR 0064). Imported only if the configuration has such stanzas."""

@@ -32,13 +32,13 @@ class ValueEvaluator:
         """Read the variables and files of every request that is certain to run, and parse all templates."""
         for request in requests:
             conditions = [request.condition, request.fields.get("when", True)]
-            is_certain = all(source.kind in _INPUT_KINDS for source in iter_sources(conditions))
-            if is_certain and not self.is_enabled(request):
+            is_condition_static = all(source.kind in _INPUT_KINDS for source in iter_sources(conditions))
+            if is_condition_static and not self.is_enabled(request):
                 continue
             for source in iter_sources([request.condition, *request.fields.values()]):
                 if source.kind == "template":
                     _parse_template(source)
-                elif source.kind == "cel" or (is_certain and source.kind in _INPUT_KINDS):
+                elif source.kind == "cel" or (is_condition_static and source.kind in _INPUT_KINDS):
                     self._evaluate(source)
 
     def is_enabled(self, request: InitialRequest) -> bool:
@@ -52,7 +52,7 @@ class ValueEvaluator:
         if fields["operation"] not in OPERATIONS:
             raise ConfigInvalid(f"{request}: operation must be one of {', '.join(OPERATIONS)}")
         fields["path"] = fields["path"].removeprefix("/")
-        # OpenBao documents the body as `data`, but names it `map`.
+        # OpenBao documents the body's key as `data`, but its code uses `map`, so provide both.
         self._history["requests"].setdefault(request.stanza, {})[request.name] = {**fields, "map": fields.get("data")}
         return fields
 

@@ -48,7 +48,7 @@ class SelfInitializer:
         core.seal_manager.describe_self_init = self._build_status_fields
 
     async def run(self, on_failure: Callable[[str], None]) -> None:
-        """Wait until the node has keys, and create them if it is the founder. `on_failure` must stop the node."""
+        """Initialize the cluster if this node is elected to, or else wait to join. `on_failure` must stop the node."""
         remove_staging_directory(self._core)
         try:
             if await self._wait_for_election():
@@ -76,7 +76,7 @@ class SelfInitializer:
         return NodeState.CLAIMED if members else NodeState.EMPTY
 
     async def _wait_for_election(self) -> bool:
-        """Return True once this node is the founder, or False once it has joined. Database storage skips this."""
+        """Return True once this node is elected to initialize, or False once it has joined. Only Raft storage waits."""
         if not isinstance(self._core.store, RaftStore):
             return True
         while not self._key_store.is_initialized:
@@ -108,9 +108,10 @@ class SelfInitializer:
         """
         core = self._core
         if self._records is None:
-            # A database first elects its leader. A Raft log that has entries may hold an unapplied commit.
+            # Become the leader first, because the storage may be initialized already: by another node of a shared
+            # database, or by an unapplied entry of a non-empty Raft log.
             if not isinstance(core.store, RaftStore) or self._read_storage_state() is NodeState.CLAIMED:
-                await self._key_store.run_exclusive(self._acquire_log)
+                await self._key_store.run_exclusive(self._make_log_writable)
             if self._key_store.is_initialized:
                 return
             check_stanzas(self._config, self._evaluator)
@@ -119,8 +120,8 @@ class SelfInitializer:
             self._records = await stage_records(core, self._config.initialize, self._evaluator)
         await self._key_store.run_exclusive(self._commit_records)
 
-    async def _acquire_log(self) -> None:
-        """Make the log accept writes in the latest format, which the staged records have."""
+    async def _make_log_writable(self) -> None:
+        """Bootstrap the log, and make sure that it accepts the latest storage format, which the staged records use."""
         cluster = self._core.cluster
         if self._core.seal_manager.is_initialized:
             raise Unavailable("this node has started to join a cluster")
@@ -131,6 +132,6 @@ class SelfInitializer:
             raise Unavailable("a node of an older version uses this storage: stop it or upgrade it")
 
     async def _commit_records(self) -> None:
-        await self._acquire_log()
+        await self._make_log_writable()
         await self._core.store.barrier.import_records(self._records or ())
         _log.info("initialized from the configuration; create recovery keys with sys/rotate/recovery/init")

@@ -95,7 +95,8 @@ def _build_request(fields: Mapping[str, Any]) -> Request:
     headers = CIMultiDictProxy(CIMultiDict(pairs))
     options = parse_request_options(headers)
     return Request(
-        Operation.UPDATE if operation is Operation.CREATE else operation,  # the existence check decides
+        # The path's existence check chooses between create and update.
+        Operation.UPDATE if operation is Operation.CREATE else operation,
         f"{path.removesuffix('/')}/" if operation in LISTS else path,
         data,
         id=random_uuid(),

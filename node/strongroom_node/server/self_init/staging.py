@@ -48,7 +48,7 @@ class _IsolatedRaftBackend(RaftBackend):
         """Do nothing: `bootstrap` has started the log."""
 
     async def on_became_active(self) -> None:
-        """Do nothing: the real node creates the CA and its own record."""
+        """Do nothing: the real node creates the cluster CA and its own node record."""
 
     def get_unsealed_loops(self) -> Mapping[str, Loop]:
         """Return no loops."""

@@ -13,7 +13,7 @@ from strongroom_node.ha.join.founder import NodeReport, NodeState, Survey, find_
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
-from strongroom_node.storages.membership import build_join_targets
+from strongroom_node.storages.raft_settings import build_join_targets
 
 REPORT_FIELD: Final = "self_init"
 """The field of `sys/seal-status` that holds a `NodeReport`."""
@@ -55,7 +55,7 @@ def check_stanzas(config: ServerConfig, evaluator: ValueEvaluator) -> None:
     evaluator.check_inputs(config.initialize)
 
 
-async def require_stanzas_or_cluster(config: ServerConfig, evaluator: ValueEvaluator) -> None:
+async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEvaluator) -> None:
     """Raise as `check_stanzas` does, unless there is a cluster to join: a joining node needs no stanza inputs."""
     try:
         check_stanzas(config, evaluator)
@@ -71,11 +71,11 @@ async def require_stanzas_or_cluster(config: ServerConfig, evaluator: ValueEvalu
             ) from error
 
 
-async def check_before_opening(config: ServerConfig, environ: Mapping[str, str]) -> ValueEvaluator:
+async def precheck_stanzas(config: ServerConfig, environ: Mapping[str, str]) -> ValueEvaluator:
     """Check the stanzas of a node whose storage directory is still empty, so that an error leaves it empty."""
     evaluator = ValueEvaluator(environ)
     directory = get_storage_directory(config)
     is_local = config.storage is not None and config.storage.type in {"file", "raft"}
     if is_local and directory is not None and not (directory.exists() and any(directory.iterdir())):
-        await require_stanzas_or_cluster(config, evaluator)
+        await check_stanzas_unless_joining(config, evaluator)
     return evaluator

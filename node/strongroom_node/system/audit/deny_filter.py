@@ -25,7 +25,7 @@ _EMBEDDING_PREFIXES: Final = (
     *(f"sys/leases/{action}/" for action in ("lookup", "renew", "revoke", "revoke-prefix", "revoke-force")),
     *(f"sys/{action}/" for action in ("renew", "revoke", "revoke-prefix", "revoke-force")),
 )
-"""Prefixes that are followed by another API path. Every `kv` command appends its secret's path to the first."""
+"""Prefixes that are followed by another API path. Every `kv` command requests `sys/internal/ui/mounts/PATH`."""
 _KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
 """Paths whose errors name secrets."""
 

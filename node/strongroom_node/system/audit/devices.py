@@ -58,7 +58,7 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
-    """List the audit hash chains with their latest anchors."""
+    """List the audit hash chains, each with its latest anchor: a record's number and hash, kept in storage."""
     chains = engine.core.audit_manager.anchors.list_chains()
     return listing(list(chains), {chain: _describe_anchor(anchor) for chain, anchor in chains.items()})
 

@@ -18,17 +18,19 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     """Return the trusted CAs, oldest first, and the members whose certificate is not yet from the latest CA."""
     cluster = require_raft_cluster(engine)
     cas = cluster.ca_store.all
-    latest_name = cas[-1].name
+    latest_fingerprint = cas[-1].fingerprint
     descriptions = [
         {
-            "name": ca.name,
+            "name": ca.fingerprint,
             "made": format_micros(micros(ca.created_at)),
             "signs": ca is find_signing_ca(cas),
         }
         for ca in cas
     ]
     pending_members = [
-        name for name in sorted(cluster.log.members.addresses) if cluster.roster.find(name).issuing_ca != latest_name
+        name
+        for name in sorted(cluster.log.members.addresses)
+        if cluster.roster.find(name).issuing_ca != latest_fingerprint
     ]
     return Response(data={"authorities": descriptions, "waiting_for": pending_members})
 

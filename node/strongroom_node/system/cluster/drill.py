@@ -1,4 +1,4 @@
-"""`sys/drill`: rehearse a failover."""
+"""`sys/drill`: test a failover by injecting a fault into the active node."""
 
 from functools import partial
 from typing import TYPE_CHECKING, Any, get_args

@@ -11,7 +11,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ async def remove_peer(engine: "SystemEngine", request: Request) -> Response | No
     node_id = _parse_server_id(request)
     if await require_raft_cluster(engine).membership.remove(node_id):
         return None
-    return build_empty_response(f'"{node_id[:128]}" is not a member of the cluster; no node was removed')
+    return build_warning_response(f'"{node_id[:128]}" is not a member of the cluster; no node was removed')
 
 
 async def promote_peer(engine: "SystemEngine", request: Request) -> None:

@@ -22,7 +22,7 @@ from strongroom_node.sites.activation import PeerAccess
 from strongroom_node.sites.admission import OPERATION_TOKEN_FIELD, require_secondary
 from strongroom_node.sites.loss_report import LossReport
 from strongroom_node.sites.messages import TOKEN_CHARACTERS_MAX
-from strongroom_node.system.seal.ceremonies import ROOT_FIELDS, SECRET_FIELDS, SHARE_FIELDS, authorize_step
+from strongroom_node.system.seal.ceremonies import GENERATE_ROOT_FIELDS, SECRET_FIELDS, SHARE_FIELDS, authorize_step
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -233,7 +233,7 @@ _ACTIVATION_FIELDS: Final[dict[str, Field]] = {
 _ID: Final[dict[str, Field]] = {"id": Text("Name of the secondary.", required=True)}
 
 
-_FAILOVER_HANDLING: Final = OnSecondary.LOCAL | OnSecondary.STALE_TOKENS
+_LOCAL_WITH_STALE_TOKENS: Final = OnSecondary.LOCAL | OnSecondary.STALE_TOKENS
 
 
 def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[str, Field] | None = None) -> Path:
@@ -244,9 +244,9 @@ def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[st
         update=handler,
         sudo=needs_sudo,
         where=Where.ACTIVE,
-        on_secondary=_FAILOVER_HANDLING
+        on_secondary=_LOCAL_WITH_STALE_TOKENS
         if name.startswith("primary/")
-        else _FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
+        else _LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
         help=help_text,
     )
 
@@ -257,7 +257,7 @@ PATHS: Final = (
         read=read_combined_status,
         unauthenticated=True,
         where=Where.LOCAL,
-        on_secondary=_FAILOVER_HANDLING,
+        on_secondary=_LOCAL_WITH_STALE_TOKENS,
         help="Show the status of replication.",
     ),
     Path(
@@ -265,13 +265,13 @@ PATHS: Final = (
         read=read_status,
         unauthenticated=True,
         where=Where.LOCAL,
-        on_secondary=_FAILOVER_HANDLING,
+        on_secondary=_LOCAL_WITH_STALE_TOKENS,
         help="Show the status of disaster recovery replication.",
     ),
     Path(
         "replication/dr/lost",
         read=read_lost_writes,
-        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
         help="List the writes that were lost in the last promotion.",
     ),
     _declare_action(
@@ -330,14 +330,14 @@ PATHS: Final = (
         },
         read=read_config,
         update=write_config,
-        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
         # A revoked token could otherwise raise `max_staleness`, and so become valid again.
         on_secondary_write=OnSecondary.LOCAL | OnSecondary.OPERATION_TOKEN,
         help="Configure reads on this secondary.",
     ),
     Path(
         "replication/dr/secondary/generate-operation-token/attempt",
-        fields=ROOT_FIELDS,
+        fields=GENERATE_ROOT_FIELDS,
         read=_create_ceremony_handler("GET"),
         update=_create_ceremony_handler("POST"),
         delete=_create_ceremony_handler("DELETE"),
@@ -345,7 +345,7 @@ PATHS: Final = (
         arbitrary=True,
         unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
-        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
         help="Start, show or cancel the generation of a DR operation token.",
     ),
     Path(
@@ -356,7 +356,7 @@ PATHS: Final = (
         arbitrary=True,
         unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
-        on_secondary=_FAILOVER_HANDLING | OnSecondary.OPERATION_TOKEN,
+        on_secondary=_LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
         help="Submit a key share of this site for a DR operation token.",
     ),
 )

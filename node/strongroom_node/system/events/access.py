@@ -18,7 +18,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 
-class _Rules(NamedTuple):
+class _NamespaceACL(NamedTuple):
     """The caller's ACL in one namespace, and the router that knows the spellings of its paths."""
 
     acl: ACL
@@ -26,7 +26,7 @@ class _Rules(NamedTuple):
 
 
 class TokenEventAccess:
-    """Implements `SubscriberAccess`. It retains no components, because their namespace may be evicted."""
+    """A token's `SubscriberAccess`. It keeps no reference to `Components`, because a namespace may be evicted."""
 
     def __init__(self, descendants: DescendantAccess, request: Request) -> None:
         self._descendants = descendants
@@ -40,19 +40,19 @@ class TokenEventAccess:
     def authorize(self) -> Callable[[Event], bool]:
         """Return a predicate for visible events. Raises PermissionDenied or NamespaceLocked if access was lost."""
         try:
-            rules = self._get_rules(self._namespace_id)
+            namespace_acl = self._get_namespace_acl(self._namespace_id)
         except NotFound:
             raise PermissionDenied from None
-        if not rules.acl.check(Operation.READ, self._path, self._parameters, fields=self._fields).allowed:
+        if not namespace_acl.acl.check(Operation.READ, self._path, self._parameters, fields=self._fields).allowed:
             raise PermissionDenied
-        return partial(self._is_event_allowed, {self._namespace_id: rules})
+        return partial(self._is_event_allowed, {self._namespace_id: namespace_acl})
 
-    def _is_event_allowed(self, rules_by_namespace: dict[str, _Rules], event: Event) -> bool:
+    def _is_event_allowed(self, acls_by_namespace: dict[str, _NamespaceACL], event: Event) -> bool:
         """Return whether the caller has `list`, and `subscribe` for the event's type, on the event's path."""
         try:
-            if event.namespace_id not in rules_by_namespace:
-                rules_by_namespace[event.namespace_id] = self._get_rules(event.namespace_id)
-            (acl, router), path = rules_by_namespace[event.namespace_id], event.path
+            if event.namespace_id not in acls_by_namespace:
+                acls_by_namespace[event.namespace_id] = self._get_namespace_acl(event.namespace_id)
+            (acl, router), path = acls_by_namespace[event.namespace_id], event.path
             if acl.is_root or not path:
                 return acl.is_root
             spelling = router.find_spelling(path)
@@ -77,11 +77,11 @@ class TokenEventAccess:
             if (spelling := components.router.find_spelling(path)) is not None:
                 await components.acl_resolver.load_spelling(acl, spelling)
 
-    def _get_rules(self, namespace_id: str) -> _Rules:
+    def _get_namespace_acl(self, namespace_id: str) -> _NamespaceACL:
         components = self._descendants.open(namespace_id)
         components.descendants.require_unlocked()
         acl = components.acl_resolver.get_acl(*self._authenticate(components), inline=False)
-        return _Rules(acl, components.router)
+        return _NamespaceACL(acl, components.router)
 
     def _authenticate(self, components: Components) -> tuple[TokenEntry, tuple[str, ...]]:
         """Return the token's entry and its entity's policies. Raises PermissionDenied."""

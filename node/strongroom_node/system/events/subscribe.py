@@ -4,7 +4,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.events.event import is_event_id
-from strongroom_node.events.log import WINDOW_EVENTS, EventLog, EventsLost
+from strongroom_node.events.log import RING_SLOTS, EventLog, EventsLost
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
 from strongroom_node.sdk.path import Path, Where
@@ -25,20 +25,20 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     """Accept the WebSocket, and return the stream of its frames."""
     # Imported here, so that a server without subscribers does not load the WebSocket library.
     from strongroom_node.events.selector import EventSelector  # noqa: PLC0415
-    from strongroom_node.events.subscription import LOST_MESSAGE, Subscription  # noqa: PLC0415
+    from strongroom_node.events.subscription import EVENTS_LOST_MESSAGE, Subscription  # noqa: PLC0415
     from strongroom_node.sdk.internal.websocket import accept_upgrade  # noqa: PLC0415
     from strongroom_node.system.events.access import TokenEventAccess  # noqa: PLC0415
 
     if request.auth is None:
         raise PermissionDenied
-    if request.inline_entry is not None:  # its token is invalid by the time the stream starts
+    if request.inline_entry is not None:  # an inline token is invalid by the time the stream starts
         raise BadRequest("requests with inline authentication cannot subscribe to events; log in first")
     components, feed = engine.components, engine.components.event_feed
     headers = accept_upgrade(request.headers)
     selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))
     position: str = request.get("after", "")
     if position and not _can_resume(feed.log, position):
-        raise BadRequest(LOST_MESSAGE)
+        raise BadRequest(EVENTS_LOST_MESSAGE)
     if request.auth.namespace and not feed.log.is_recording:  # recording makes every tenant's writes more expensive
         raise BadRequest("event recording is disabled: an operator must first write to sys/events/recording")
     await feed.prepare_subscription()
@@ -72,7 +72,7 @@ def _can_resume(log: EventLog, position: str) -> bool:
 async def read_recording(engine: "SystemEngine", _request: Request) -> Response:
     """Return whether events are recorded, and the current position."""
     position = engine.components.node.event_log.get_position()
-    return Response(data={"enabled": bool(position), "position": position, "window": WINDOW_EVENTS})
+    return Response(data={"enabled": bool(position), "position": position, "window": RING_SLOTS})
 
 
 async def start_recording(engine: "SystemEngine", _request: Request) -> None:
@@ -82,7 +82,7 @@ async def start_recording(engine: "SystemEngine", _request: Request) -> None:
 
 async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
     """Stop recording events, which closes all subscriptions."""
-    if names := engine.core.webhooks.store.list_ids():  # they would lose events, and start the recording again
+    if names := engine.core.webhooks.store.list_ids():  # webhooks would miss events and restart the recording
         raise BadRequest(f"cannot stop event recording while webhooks exist; delete them first: {', '.join(names)}")
     await engine.components.node.event_log.stop_recording()
 

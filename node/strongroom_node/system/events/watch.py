@@ -48,7 +48,7 @@ BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
 """Size limit of the request body: the maximum number of the longest paths, plus their indexes and JSON escapes."""
 
 NAMESPACES_MAX: Final = 16
-"""Maximum namespaces that one watch may span. A check may have to open each, which takes a millisecond."""
+"""Maximum namespaces that one watch may span. A check may have to load each one, at 1 ms per namespace."""
 
 _DENIED: Final = "permission denied"
 _UNWATCHABLE: Final = "cannot be watched"
@@ -59,11 +59,11 @@ class _Query(NamedTuple):
 
     token: str
     address: str
-    previous: Indexes
-    names: dict[str, dict[str, str]]
+    previous_indexes: Indexes
+    names_by_namespace: dict[str, dict[str, str]]
     """For each namespace ID, a map from the requested path or lease ID to its namespace-relative form."""
     leases: frozenset[str]
-    uncounted: set[str]
+    uncounted_paths: set[str]
     """The paths not yet recorded in the usage counters. The first check records those that are KV secrets."""
 
     def __repr__(self) -> str:
@@ -75,7 +75,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     await authorize_self_service(engine.components, request)
     if (entry := request.auth) is None:
         raise PermissionDenied
-    if request.inline_entry is not None:  # its token is invalid by the time the stream starts
+    if request.inline_entry is not None:  # an inline token is invalid by the time the stream starts
         raise BadRequest("requests with inline authentication cannot watch; log in first")
     wait_seconds: float = request.get("wait")
     if not 0 <= wait_seconds <= WAIT_SECONDS_MAX:
@@ -86,8 +86,8 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     for namespace_id, paths in names.items():
         with suppress(NotFound), components.descendants.keep_open(namespace_id) as target_components:
             await _load_acls(target_components, request, entry, paths.values())
-    uncounted = {name for name in previous_indexes if name not in leases}
-    query = _Query(request.token, request.remote_address, previous_indexes, names, frozenset(leases), uncounted)
+    uncounted_paths = {name for name in previous_indexes if name not in leases}
+    query = _Query(request.token, request.remote_address, previous_indexes, names, frozenset(leases), uncounted_paths)
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
     encode = partial(_encode_response, request.id)
@@ -99,7 +99,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
 def _group_by_namespace(
     components: Components, names: Iterable[str], leases: Container[str]
 ) -> dict[str, dict[str, str]]:
-    """Group the names by namespace ID, each with its relative form. Omit namespaces beyond `NAMESPACES_MAX`."""
+    """Group paths and lease IDs by namespace ID, with their relative forms. Omit namespaces past `NAMESPACES_MAX`."""
     groups: dict[str, dict[str, str]] = {}
     for name in names:
         if name in leases:
@@ -117,7 +117,7 @@ def _encode_response(request_id: str, result: Result) -> bytes:
 
 
 async def _load_acls(components: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
-    """Compile the rules that checking these paths of a namespace needs, so that polling does not have to."""
+    """Precompile the token's ACLs for these paths of a namespace, so that later checks find them in the cache."""
     acl = await components.acl_resolver.load_acl(entry, request.identity_policies)
     async for path in pace(paths, KEY_COST):
         with suppress(NotFound):  # the mount's plugin is not installed
@@ -132,9 +132,9 @@ async def _compute_watch_result(
 
     The token and its policies are looked up again after each yield, so that no write after a revocation is reported.
     """
-    current: dict[str, int | str] = dict.fromkeys(query.previous, _UNWATCHABLE)
+    current: dict[str, int | str] = dict.fromkeys(query.previous_indexes, _UNWATCHABLE)
     remaining_keys = KEYS_MAX
-    for namespace_id, names in query.names.items():
+    for namespace_id, names in query.names_by_namespace.items():
         pending = deque(names.items())
         try:
             while pending:
@@ -148,7 +148,7 @@ async def _compute_watch_result(
             if isinstance(error, NamespaceLocked) and namespace_id == own_namespace_id:
                 return build_empty_result(LOCKED)
             current |= dict.fromkeys(names, _DENIED)
-    return compare_indexes(query.previous, current)
+    return compare_indexes(query.previous_indexes, current)
 
 
 def _read_indexes(
@@ -159,15 +159,15 @@ def _read_indexes(
     remaining_keys: int,
     pacer: Pacer,
 ) -> int:
-    """Read the indexes of `pending` names into `current` until the pacer is due. Return the new `remaining_keys`.
+    """Read the indexes of the `pending` paths and leases into `current`, until it is time to yield to the event loop.
 
-    Raises PolicyNotCompiled.
+    Return the new `remaining_keys`, the budget of storage keys for this check. Raises PolicyNotCompiled.
     """
     resolver = components.acl_resolver
     entry = resolver.lookup_token(query.token)
     is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(query.address, entry.bound_cidrs))
     if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
-        current |= dict.fromkeys(query.names[components.namespace.id], _DENIED)
+        current |= dict.fromkeys(query.names_by_namespace[components.namespace.id], _DENIED)
         pending.clear()
         return remaining_keys
     acl = resolver.get_acl(entry, policies, inline=False)
@@ -178,9 +178,9 @@ def _read_indexes(
         else:
             current[name], key_count = _get_path_index(components, acl, path, has_budget=remaining_keys > 0)
             remaining_keys -= key_count
-        if name in query.uncounted:
-            query.uncounted.remove(name)
-            if isinstance(current[name], int) and components.usage.identify(path) is not None:
+        if name in query.uncounted_paths:
+            query.uncounted_paths.remove(name)
+            if isinstance(current[name], int) and components.usage.resolve_secret(path) is not None:
                 components.usage.requests.count_watch(entry, path)
         if pacer.is_due:
             break
@@ -215,10 +215,10 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
     if declaration is None or not (declaration.unauthenticated and declaration.record):
         if spelling is not None and acl.list_slow_spellings(spelling):
             raise PolicyNotCompiled
-        rules, canonical = (
+        path_acl, canonical_path = (
             (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.canonicalize(path))
         )
-        decision = rules.check(operation, canonical, fields={} if declaration is None else declaration.fields)
+        decision = path_acl.check(operation, canonical_path, fields={} if declaration is None else declaration.fields)
         if not decision.allowed or (declaration is not None and declaration.sudo and not decision.sudo):
             return _DENIED, 0
     is_watchable = has_budget and len(path) <= PATH_LENGTH_MAX and "//" not in path

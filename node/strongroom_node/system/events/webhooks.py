@@ -1,4 +1,4 @@
-"""`sys/events/webhooks`: the settings, secrets, status and test of webhooks.
+"""`sys/events/webhooks`: configure webhooks, rotate their secrets, read their status and send test events.
 
 A webhook receives the events of any namespace without a check of policies, so every path needs `sudo` in root.
 """
@@ -60,7 +60,7 @@ def validate_url(url: str) -> None:
 
 
 def _build_updated_webhook(before: Webhook | None, request: Request) -> Webhook:
-    """Apply the fields that a request has, and validate the result. Raises BadRequest."""
+    """Apply the request's fields to a new or existing webhook, and validate the result. Raises BadRequest."""
     webhook = apply_request_fields(before or Webhook(id=random_uuid(), key=_parse_or_generate_key(request)), request)
     if before is not None and request.get("secret") and _parse_or_generate_key(request) != before.key:
         raise BadRequest("to change the secret of an existing webhook, write it to rotate-secret")
@@ -82,7 +82,7 @@ def _get_store(engine: "SystemEngine") -> WebhookStore:
 
 
 async def write_webhook(engine: "SystemEngine", request: Request) -> Response | None:
-    """Create or update a webhook. The response to its creation has the secret, if that was generated."""
+    """Create or update a webhook. If a secret is generated for a new webhook, the response contains it."""
     name, service, log = CONFIGS.key(request), engine.core.webhooks, engine.components.node.event_log
     if ca_cert := request.get("ca_cert"):
         try:
@@ -135,11 +135,11 @@ async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | 
         before = CONFIGS.get(tx, name)
         if before is None:
             raise NotFound(f"there is no webhook named {name}")
-        if key == before.key:  # a repeated request would end the overlap of the actual previous secret
+        if key == before.key:  # a retried request would otherwise discard the previous secret too early
             raise BadRequest("the new secret must differ from the current secret")
-        previous_key, expires = (before.key, engine.components.now() + overlap) if overlap > 0 else (b"", 0.0)
+        previous_key, expires_at = (before.key, engine.components.now() + overlap) if overlap > 0 else (b"", 0.0)
         CONFIGS.put(
-            tx, name, before, replace(before, key=key, previous_key=previous_key, previous_key_expires_at=expires)
+            tx, name, before, replace(before, key=key, previous_key=previous_key, previous_key_expires_at=expires_at)
         )
     await tx.commit()
     service.notify_change()
@@ -160,7 +160,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     }
     return Response(
         data={
-            "state": "held" if engine.components.hold.is_held() else "failing" if state.failures else "ok",
+            "state": "held" if engine.components.hold.is_on_hold() else "failing" if state.failures else "ok",
             **{name: getattr(state, name) for name in ("queued", "delivered", "dropped", "gaps", "last_error")},
             "consecutive_failures": state.failures,
             **{name: format_micros(micros(seconds)) if seconds else "" for name, seconds in times.items()},
@@ -174,8 +174,8 @@ async def send_test_event(engine: "SystemEngine", request: Request) -> Response:
     webhook = engine.core.webhooks.store.get_webhook(name)
     if webhook is None:
         raise NotFound(f"there is no webhook named {name}")
-    notice = create_notice("webhook/test", f"test of the webhook {name}", node.now())
-    attempt = await post_event(node, WebClient(is_pooled=False), webhook, notice)
+    test_event = create_notice("webhook/test", f"test of the webhook {name}", node.now())
+    attempt = await post_event(node, WebClient(is_pooled=False), webhook, test_event)
     return Response(data={"delivered": not attempt.error, "status_code": attempt.status, "error": attempt.error})
 
 

@@ -1,6 +1,6 @@
 """`sys/import`: the writes of `operator import` that keep another server's version numbers, timestamps and IDs.
 
-Each request writes one object that its path names, so each has its own audit records. The caller needs `sudo` on the
+Each request writes the one object named in its path, so each object is audited. The caller needs `sudo` on the
 import path, and the capabilities of the ordinary write: a `deny` on a secret also applies to an import.
 """
 
@@ -41,7 +41,7 @@ async def _authorize(
 ) -> None:
     """Raise PolicyDenied unless the caller could send this operation to the path itself, with any parameters.
 
-    An import's body differs from the ordinary one, so a rule's constraints cannot be applied to it.
+    An import's body differs from that of an ordinary write, so parameter constraints cannot be applied to it.
     """
     if request.auth is None:
         raise PermissionDenied
@@ -92,7 +92,7 @@ async def import_secret(engine: "SystemEngine", request: Request) -> None:
     components, path = engine.components, request.fields["path"]
     route = components.router.find(path)
     if route is None or route.mount.tainted or not is_versioned_mount(route.mount):
-        await _authorize(components, request, Operation.UPDATE, path)  # only a caller with access learns of mounts
+        await _authorize(components, request, Operation.UPDATE, path)  # hide mounts from unauthorized callers
         raise BadRequest("the path is not in a KV version 2 mount")
     mount, name, cas = route.mount.path, path[len(route.mount.path) :], request.get("cas", "")
     await _authorize(components, request, Operation.READ, f"{mount}metadata/{name}")

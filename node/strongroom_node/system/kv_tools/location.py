@@ -47,7 +47,7 @@ class KVLocation:
         return name.startswith(self.name) if self.is_folder else name == self.name
 
     def create_filter(self, acl: ACL) -> SecretFilter:
-        """Create a filter that shows the secrets which the ACL could discover by listing from this location."""
+        """Create a filter for the secrets that a caller with this ACL could find by listing this location."""
         return SecretFilter(acl, self.engine.mount.path, is_versioned=True, start=self.name, needs_all_listings=True)
 
     def iter_names(self, after: str = "") -> Iterator[str]:
@@ -61,7 +61,7 @@ class KVLocation:
             yield from names
             after = names[-1]
 
-    def describe_absence(self) -> str:
+    def build_not_found_message(self) -> str:
         """Return the error message for a missing secret, with hints about likely mistakes in the path."""
         hints = [] if self.is_folder else ["the path of a folder ends with a slash"]
         prefix, slash, name = self.name.partition("/")
@@ -69,7 +69,7 @@ class KVLocation:
             hints.append(f'specify the path without "{prefix}/": {self.engine.mount.path}{name}')
         return "; ".join([f"there is no secret at {self.path}", *hints])
 
-    def require_storable(self, name: str) -> None:
+    def validate_name_length(self, name: str) -> None:
         """Raise BadRequest if a name is too long for a secret of this mount."""
         if len((self.engine.view.prefix + METADATA + name).encode()) > KEY_BYTES_MAX:
             raise BadRequest(f"the path {self.engine.mount.path}{name} is too long")
@@ -89,8 +89,8 @@ class KVCaller:
     def find_denial(self, operation: Operation, path: str) -> str | None:
         """Return why the policies forbid an operation, or None if they allow it with any parameters.
 
-        A tool sends no request that constraints could be applied to. Checking them against the stored values would
-        confirm guesses to a caller who cannot read those values.
+        A rule with parameter constraints counts as a denial, because a tool sends no request parameters to check.
+        Checking the stored values instead would let a caller who cannot read them test guesses.
         """
         decision = self.acl.check(operation, path)
         if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):
@@ -141,5 +141,5 @@ async def resolve_location(components: Components, caller: KVCaller, field: str)
     if not route.engine.is_upgraded:
         await finish_upgrade(route.engine)
     location = KVLocation(route.engine, path[len(route.mount.path) :])
-    location.require_storable(location.name)
+    location.validate_name_length(location.name)
     return location

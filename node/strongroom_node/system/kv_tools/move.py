@@ -29,7 +29,7 @@ from strongroom_node.system.kv_tools.location import (
     resolve_location,
 )
 from strongroom_node.system.kv_tools.move_access import MoveAuthorizer, SecretTraits
-from strongroom_node.system.kv_tools.move_readers import compare_readers
+from strongroom_node.system.kv_tools.move_readers import list_read_access_changes
 from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, ScanPosition, decrypt_cursor, encrypt_cursor
 from strongroom_storage.entry import TRANSACTION_BYTES_MAX
 from strongroom_storage.transaction import Transaction
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class MoveSize:
-    """An amount of work: secrets, values to copy, and bytes to write."""
+    """The size of a move: the numbers of secrets, of version values to copy, and of bytes to write."""
 
     secrets: int = 0
     values: int = 0
@@ -59,7 +59,7 @@ BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
 
 
 class _CheckedSecret(NamedTuple):
-    """A secret that is authorized and free to move to `target_name`. `packed` is its metadata record as stored."""
+    """A secret whose move is authorized and whose `target_name` is unused. `packed` is its stored metadata record."""
 
     name: str
     target_name: str
@@ -68,7 +68,7 @@ class _CheckedSecret(NamedTuple):
 
 
 class _Move:
-    """The scan and the transaction of one request. `items` holds the secrets for the transaction."""
+    """One move or copy request: `scan` collects `checked_secrets`, and `write` transfers them in a transaction."""
 
     def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation) -> None:
         request = caller.request
@@ -76,17 +76,17 @@ class _Move:
         self.is_batched: bool = request.get("batched")
         self.mover = SecretMover(source.engine, target.engine, is_copy=request.get("copy"))
         self.authorizer = MoveAuthorizer(caller, source, target, is_copy=self.mover.is_copy)
-        self.items: list[_CheckedSecret] = []
+        self.checked_secrets: list[_CheckedSecret] = []
         self.size = MoveSize()
         self.version_count = self.already_copied_count = 0
-        self._has_hidden = False
+        self._has_hidden_secret = False
         self._now = source.engine.now()
 
     def scan(self, after: str) -> Iterator[None]:
         """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all.
 
-        A hidden secret fails the first or the last batch, regardless of its position and of other errors. Otherwise a
-        caller could find its name by bisection of the sort order.
+        A secret that the caller may not see makes the first or the last batch fail, regardless of its position and of
+        other errors. Otherwise the caller could find its name by binary search on the sort order.
         """
         try:
             is_complete = yield from self._check_secrets(after)
@@ -94,22 +94,22 @@ class _Move:
             if not after:
                 yield from self._require_all_visible()
             raise
-        if is_complete and (after or self._has_hidden):
+        if is_complete and (after or self._has_hidden_secret):
             yield from self._require_all_visible()
 
     def _check_secrets(self, after: str) -> Generator[None, None, bool]:
         """Check the visible secrets, and return whether the end of the source was reached."""
-        limit, size, is_full = BATCH_MAX if self.is_batched else ATOMIC_MAX, self.size, False
+        limit, size, is_over_limit = BATCH_MAX if self.is_batched else ATOMIC_MAX, self.size, False
         source_view, target_view = self.source.engine.view, self.target.engine.view
         for name in self.source.iter_names(after):
             yield
             if not self.authorizer.is_visible(name):
-                self._has_hidden = True
+                self._has_hidden_secret = True
                 continue
             item = self._check_secret(target_view, name, source_view.get(METADATA + name))
             if item is None:
                 continue
-            value_count, byte_count = self.mover.measure(name, item.target_name, item.secret, len(item.packed))
+            value_count, byte_count = self.mover.estimate_size(name, item.target_name, item.secret, len(item.packed))
             if byte_count > ATOMIC_MAX.bytes:
                 path = self.source.engine.mount.path + name
                 raise BadRequest(f"the versions of {path} exceed {ATOMIC_MAX.bytes >> 20} MiB; destroy some of them")
@@ -117,15 +117,15 @@ class _Move:
             size.values += value_count
             size.bytes += byte_count
             self.version_count += len(item.secret.versions)
-            is_full = is_full or (size.secrets > 1 and size.exceeds(limit))
-            if not is_full:
-                self.items.append(item)
+            is_over_limit = is_over_limit or (size.secrets > 1 and size.exceeds(limit))
+            if not is_over_limit:
+                self.checked_secrets.append(item)
             elif after:
                 return False
         return True
 
     def _require_all_visible(self) -> Iterator[None]:
-        """Scan to the end in any case, so that the duration does not depend on a hidden secret's position."""
+        """Raise PermissionDenied if any secret is hidden. Scan all names, so that timing does not reveal which."""
         hidden_name = ""
         for name in self.source.iter_names():
             yield
@@ -142,10 +142,10 @@ class _Move:
             return None
         secret, target_name = record.decode_secret(packed), self.target.name + name[len(self.source.name) :]
         traits = SecretTraits(
-            secret.current_version > 1, secret.has_deleted_versions(self._now), secret.has_own_metadata()
+            secret.current_version > 1, secret.has_deleted_versions(self._now), secret.has_explicit_metadata()
         )
-        self.authorizer.require(name, target_name, traits)
-        self.target.require_storable(target_name)
+        self.authorizer.authorize_secret(name, target_name, traits)
+        self.target.validate_name_length(target_name)
         if self.mover.is_same_mount and self.source.contains(target_name):
             mount = self.source.engine.mount.path
             raise BadRequest(
@@ -163,19 +163,19 @@ class _Move:
         """Yield the operations on the source and the target of each secret."""
         source, target = self.source, self.target
         operation, prefix = (Operation.READ, "data") if self.mover.is_copy else (Operation.DELETE, "metadata")
-        for item in self.items:
+        for item in self.checked_secrets:
             yield SecretAccess(operation, source.engine.mount, source.build_api_path(prefix, item.name))
             yield SecretAccess(Operation.CREATE, target.engine.mount, target.build_api_path("data", item.target_name))
 
     def write(self, tx: Transaction) -> None:
-        """Transfer the items in their current state. `tx` is on the source's view."""
+        """Transfer the checked secrets in their current state. `tx` is on the source's view."""
         target_tx, folder = tx.at(self.target.engine.view), self.source.name
         if not self.is_batched and self.source.is_folder:
-            names = tx.walk(METADATA + folder, limit=len(self.items) + 1)
-            if names != [item.name[len(folder) :] for item in self.items]:
+            names = tx.walk(METADATA + folder, limit=len(self.checked_secrets) + 1)
+            if names != [item.name[len(folder) :] for item in self.checked_secrets]:
                 raise self._build_conflict_error()
         source, target = MountTransaction(tx, load_config(tx)), MountTransaction(target_tx, load_config(target_tx))
-        for planned in self.items:
+        for planned in self.checked_secrets:
             item: _CheckedSecret | None = planned
             packed = tx.get(METADATA + planned.name)
             if packed != planned.packed or target_tx.get(METADATA + planned.target_name) is not None:
@@ -204,7 +204,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     if source.path == target.path:
         raise BadRequest(f'"from" and "to" must differ, but both are {source.path}')
     move = _Move(caller, source, target)
-    move.authorizer.require_locations()
+    move.authorizer.authorize_locations()
     key = components.tokens.derive_key(KEY_PURPOSE)
     associated_data = msgspec.json.encode(
         [request.token, source.path, target.path, move.mover.is_copy, move.is_batched]
@@ -212,8 +212,8 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     after = decrypt_cursor(key, associated_data, cursor).name if (cursor := request.get("after", "")) else ""
     await engine.scans.run_steps(move.scan(after))
     if not after and not move.size.secrets + move.already_copied_count:
-        raise NotFound(source.describe_absence())
-    is_partial = len(move.items) < move.size.secrets
+        raise NotFound(source.build_not_found_message())
+    is_partial = len(move.checked_secrets) < move.size.secrets
     if is_partial and not move.is_batched:
         raise BadRequest(
             f"{source.path} is too large for one transaction, which holds {ATOMIC_MAX.secrets:,} secrets, "
@@ -221,7 +221,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
         )
     data = {"from": source.path, "to": target.path, "already_copied": move.already_copied_count, "next": ""}
     if request.get("dry_run"):
-        policies = await compare_readers(engine, caller, source, target, is_copy=move.mover.is_copy)
+        policies = await list_read_access_changes(engine, caller, source, target, is_copy=move.mover.is_copy)
         counts = {"secrets": move.size.secrets, "versions": move.version_count}
         return Response(data={**data, **counts, "policies": policies})
     async with audit_accesses(components.audit, caller, move.iter_accesses()):
@@ -231,9 +231,9 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
             move.write(tx)
         await tx.commit()
     if is_partial:
-        data["next"] = encrypt_cursor(key, associated_data, ScanPosition(name=move.items[-1].name))
-    version_count = sum(len(item.secret.versions) for item in move.items)
-    return Response(data={**data, "secrets": len(move.items), "versions": version_count})
+        data["next"] = encrypt_cursor(key, associated_data, ScanPosition(name=move.checked_secrets[-1].name))
+    version_count = sum(len(item.secret.versions) for item in move.checked_secrets)
+    return Response(data={**data, "secrets": len(move.checked_secrets), "versions": version_count})
 
 
 PATHS: Final = (

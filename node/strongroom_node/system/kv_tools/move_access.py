@@ -10,11 +10,11 @@ _CHECKED_PREFIXES: Final = ("data", "metadata", "undelete")
 
 
 class SecretTraits(NamedTuple):
-    """The properties of a secret that need further capabilities."""
+    """The properties of a secret that make its move require additional capabilities."""
 
     has_several_versions: bool = False
     has_deleted_versions: bool = False
-    has_own_metadata: bool = False
+    has_explicit_metadata: bool = False
 
 
 class MoveAuthorizer:
@@ -26,7 +26,7 @@ class MoveAuthorizer:
         self._allowed: set[tuple[str, SecretTraits]] = set()
         """A cache of authorized (folder, traits) pairs, for folders whose secrets all match the same rules."""
 
-    def require_locations(self) -> None:
+    def authorize_locations(self) -> None:
         """Run the checks that do not depend on stored data, so that their errors reveal nothing about it.
 
         A folder must be listable. The error for a hidden secret in it then reveals no more than a listing does.
@@ -34,7 +34,7 @@ class MoveAuthorizer:
         if self._source.is_folder:
             self._caller.require(Operation.LIST, self._source.build_api_path("metadata", self._source.name))
         else:
-            self.require(self._source.name, self._target.name, SecretTraits())
+            self.authorize_secret(self._source.name, self._target.name, SecretTraits())
             self.require_visible(self._source.name)
 
     def is_visible(self, name: str) -> bool:
@@ -48,8 +48,8 @@ class MoveAuthorizer:
             subject = f"every secret below {self._source.path}" if self._source.is_folder else self._source.path
             raise self._caller.deny(f"the token lacks permission to list or read {subject}")
 
-    def require(self, name: str, target_name: str, traits: SecretTraits) -> None:
-        """Check one visible secret.
+    def authorize_secret(self, name: str, target_name: str, traits: SecretTraits) -> None:
+        """Check the capabilities for moving or copying one visible secret.
 
         The caller must be able to read every value, and the history with its authors. Otherwise it could move the
         secret to a path that another of its tokens can read.
@@ -69,7 +69,7 @@ class MoveAuthorizer:
         caller.require(Operation.CREATE, target.build_api_path("data", target_name))
         if traits.has_several_versions:
             caller.require(Operation.UPDATE, target.build_api_path("data", target_name))
-        if traits.has_own_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
+        if traits.has_explicit_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
             caller.require(Operation.CREATE, target_metadata)
         if all(
             caller.acl.is_uniform(source.build_api_path(prefix, folder))

@@ -29,6 +29,7 @@ class _PolicyAccessChange:
     uniform_folder: str | None = None
     """The latest source folder whose secrets all have the same `change`."""
     change: int = 0
+    """For the latest secret: 1 if the policy gains `read`, -1 if it loses `read`, and otherwise 0."""
 
     def add_secret(self, source_path: str, target_path: str) -> None:
         """Count one secret by its API paths."""
@@ -44,51 +45,54 @@ class _PolicyAccessChange:
         return bool(self.acl.check(Operation.READ, path).capability_bits & capability.REQUIRED[Operation.READ])
 
 
-async def compare_readers(
+async def list_read_access_changes(
     engine: "SystemEngine", caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool
 ) -> list[dict[str, Any]] | None:
     """Return the policies whose access changes, each evaluated alone and without an identity.
 
-    Return None if the work exceeds COMPARISONS_MAX, or if the caller may not use `sys/who`, which shows the same.
+    Return None if the work exceeds COMPARISONS_MAX, or if the caller may not use `sys/who`, which reveals this too.
     """
     decision = caller.acl.check(Operation.UPDATE, "sys/who")
     if not (decision.allowed and decision.sudo):
         return None
     source_prefix, target_prefix = source.build_api_path("data", ""), target.build_api_path("data", target.name)
-    readers = await _load_readers(engine, (get_folder(source_prefix + source.name), get_folder(target_prefix)))
-    visibility, count = source.create_filter(caller.acl), 0
+    policy_changes = await _load_relevant_policies(
+        engine, (get_folder(source_prefix + source.name), get_folder(target_prefix))
+    )
+    secret_filter, comparison_count = source.create_filter(caller.acl), 0
 
     def compare() -> Iterator[None]:
-        nonlocal count
+        nonlocal comparison_count
         for name in source.iter_names():
             yield
-            if (count := count + len(readers)) > COMPARISONS_MAX:
+            if (comparison_count := comparison_count + len(policy_changes)) > COMPARISONS_MAX:
                 return
-            # Only after a cursor can a secret be hidden; otherwise the move has failed.
-            if source.is_folder and visibility.check(name) is Visibility.HIDDEN:
+            # Only a resumed batch can meet a hidden secret here: a first request has already failed on it.
+            if source.is_folder and secret_filter.check(name) is Visibility.HIDDEN:
                 continue
             paths = source_prefix + name, target_prefix + name[len(source.name) :]
-            for reader in readers:
-                reader.add_secret(*paths)
+            for policy in policy_changes:
+                policy.add_secret(*paths)
                 yield
 
-    if readers:
+    if policy_changes:
         await engine.scans.run_steps(compare())
-    if count > COMPARISONS_MAX:
+    if comparison_count > COMPARISONS_MAX:
         return None
     changes = [
-        {"name": reader.name, "gains": reader.gains, "losses": 0 if is_copy else reader.losses} for reader in readers
+        {"name": policy.name, "gains": policy.gains, "losses": 0 if is_copy else policy.losses}
+        for policy in policy_changes
     ]
     return [change for change in changes if change["gains"] or change["losses"]]
 
 
-async def _load_readers(engine: "SystemEngine", folders: tuple[str, str]) -> list[_PolicyAccessChange]:
+async def _load_relevant_policies(engine: "SystemEngine", folders: tuple[str, str]) -> list[_PolicyAccessChange]:
     """Compile the policies that may grant something below one of the folders. This bypasses the ACL cache."""
-    components, readers = engine.components, []
+    components, policy_changes = engine.components, []
     for name in components.policies.list_names():
         await engine.scans.yield_to_others()
         policies = await parse_policies(engine, components.policies.load_policies((name,)))
         acl = await run_in_thread_if_large(engine, policies, compile_policies, policies, components.now())
         if not acl.is_root and any(map(acl.may_grant_below, folders)):
-            readers.append(_PolicyAccessChange(name, acl))
-    return readers
+            policy_changes.append(_PolicyAccessChange(name, acl))
+    return policy_changes

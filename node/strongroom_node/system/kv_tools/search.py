@@ -56,7 +56,7 @@ DescribeSecret = Callable[[Mount, StorageView, str, Visibility], dict[str, Any] 
 
 
 class _Search:
-    """The scan of one request."""
+    """One search request, which scans the KV mounts and collects a page of results."""
 
     def __init__(self, engine: "SystemEngine", acl: ACL, query: _Query, limit: int, describe: DescribeSecret) -> None:
         self._describe = describe
@@ -64,7 +64,7 @@ class _Search:
         self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
         self._deadline = engine.components.now() + DEADLINE_SECONDS
         self._last_visible: ScanPosition | None = None
-        self._has_progress = self._is_full = False
+        self._has_progress = self._is_limit_reached = False
 
     async def run(self, start: ScanPosition) -> ScanPosition | None:
         """Collect the results after `start`. Return the position at which to continue, or None at the end."""
@@ -87,7 +87,7 @@ class _Search:
             return None
         while True:
             if self._has_progress and components.now() >= self._deadline:
-                # A visible position reveals nothing about hidden names, even if the cursor is used as an oracle.
+                # Prefer the last visible name, so that probing with the cursor reveals nothing about hidden names.
                 return self._last_visible or ScanPosition(mount.path, after)
             self._has_progress = True
             try:
@@ -95,7 +95,7 @@ class _Search:
             except KeyTooLong:  # no secret can be below such a folder
                 return None
             await self._engine.scans.run_steps(self._scan_names(mount, view, secret_filter, names))
-            if self._is_full:
+            if self._is_limit_reached:
                 return self._last_visible
             if len(names) < NAMES_PER_PAGE:
                 return None
@@ -118,7 +118,7 @@ class _Search:
                 is_match = all(map(folded_path.__contains__, words)) and _matches_patterns(folded_path, patterns)
                 if is_match and (result := self._describe(mount, view, name, visibility)):
                     if len(self.results) == self._limit:
-                        self._is_full = True
+                        self._is_limit_reached = True
                         return
                     self.results.append(result)
                 last_visible = name

@@ -1,4 +1,4 @@
-"""The cursors of the scans for secrets and leases.
+"""Encrypted pagination cursors for scans of secrets and leases.
 
 A scan may stop at a name that the caller must not see. A cursor is therefore encrypted with AES-SIV (RFC 5297), and the
 name is padded so that its length is hidden too. The query is the associated data: a caller who could reuse a cursor

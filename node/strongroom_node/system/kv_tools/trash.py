@@ -82,7 +82,7 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
         decision = caller.acl.check(Operation.UPDATE, "sys/remount", {"from": entry.mount.path, "to": target})
         if not (decision.allowed and decision.sudo):
             raise caller.deny('restoring to a different path requires "update" and "sudo" on sys/remount')
-    components.mounts.check_free(target)
+    components.mounts.check_path_available(target)
     if not request.get("dry_run"):
         await restore_tasks(components, entry.mount)
         await components.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))

@@ -1,7 +1,7 @@
-"""`sys/undo`: return a KV v2 secret or folder to its state at an earlier time, by adding to its history.
+"""`sys/undo`: return a KV v2 secret or folder to its state at an earlier time, without rewriting its history.
 
-A scan in slices plans and authorizes each secret. If a secret changes before the transaction, it is planned again,
-and the request fails unless the plan is the same. See ADR 0033.
+An incremental scan plans and authorizes each undo. If a secret changes before the transaction, its plan is
+recomputed, and the request fails unless the plan is the same. See ADR 0033.
 """
 
 import heapq
@@ -17,7 +17,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.author import identify_author
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
-from strongroom_node.engines.kv.undo import ArchivedFolder, SecretUndo, SecretUndoer
+from strongroom_node.engines.kv.undo import PlannedUndo, SecretUndoer, SnapshotFolder
 from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, existed_at
 from strongroom_node.policy.visibility import ANY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -75,30 +75,30 @@ _PROBLEM_TEXTS: Final = {
 _NO_TRASH_WARNING: Final = "secrets whose metadata was deleted can only be restored from a snapshot"
 
 
-class _Continuation(NamedTuple):
+class _UndoCursor(NamedTuple):
     """The content of a cursor: the last secret that was changed, and the work that remains after it."""
 
     name: str
     remaining: int
-    needs_trash: int
+    needs_trash_scan: int
     """Nonzero if a remaining secret is in the trash. The trash is then scanned again, unless its keys are cached."""
 
 
 class FolderUndo:
-    """The scan and the transactions of one request."""
+    """One undo request for a secret or folder, which plans the changes in a scan and applies them in transactions."""
 
     def __init__(
         self, components: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
     ) -> None:
         """Run the checks that need no stored data, so that their errors reveal nothing. Raises PermissionDenied."""
-        self.archive = ArchivedFolder()
+        self.archive = SnapshotFolder()
         self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
         self._filter = location.create_filter(caller.acl)
         self._trash_keys: dict[str, str] = {}
         author = identify_author(caller.request, "undo")
         self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.archive)
-        self._changes: list[SecretUndo] = []
+        self._changes: list[PlannedUndo] = []
         self._change_descriptions: list[dict[str, Any]] = []
         self._problems: list[dict[str, str]] = []
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
@@ -114,25 +114,25 @@ class FolderUndo:
         elif (reason := self._find_history_denial(location.name)) is not None:
             raise caller.deny(reason)
 
-    def _parse_cursor(self) -> _Continuation | None:
+    def _parse_cursor(self) -> _UndoCursor | None:
         request = self._caller.request
         if not (cursor := request.get("after", "")):
             return None
         if not request.get("partial") or request.get("dry_run"):
             raise BadRequest('"after" requires "partial", and cannot be combined with "dry_run"')
         position = decrypt_cursor(self._key, self._associated_data, cursor)
-        return _Continuation(position.name, *position.counts)
+        return _UndoCursor(position.name, *position.counts)
 
     def _build_cursor(self) -> str:
         request = self._caller.request
         if not self._remaining_count or request.get("dry_run"):
             return ""
         name = self._changes[-1].name
-        later_trash = {path: key for path, key in self._trash_keys.items() if path > name}
-        position = ScanPosition("", name, (self._remaining_count, bool(later_trash)))
+        remaining_trash_keys = {path: key for path, key in self._trash_keys.items() if path > name}
+        position = ScanPosition("", name, (self._remaining_count, bool(remaining_trash_keys)))
         cursor = encrypt_cursor(self._key, self._associated_data, position)
-        if later_trash:
-            self._scans.cache_lookup_table(cursor, later_trash)
+        if remaining_trash_keys:
+            self._scans.cache_lookup_table(cursor, remaining_trash_keys)
         return cursor
 
     async def run(self) -> Response:
@@ -141,7 +141,7 @@ class FolderUndo:
         await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
         if not self._secret_count and self._start is None:
-            raise NotFound("; ".join([location.describe_absence(), "undo does not reverse a move", *warnings]))
+            raise NotFound("; ".join([location.build_not_found_message(), "undo does not reverse a move", *warnings]))
         if not request.get("dry_run"):
             if not request.get("partial"):
                 self._require_no_problems()
@@ -160,10 +160,10 @@ class FolderUndo:
         return Response(data=data, warnings=warnings)
 
     def _scan(self) -> Iterator[None]:
-        """Plan the secrets, one per step. After a cursor, stop at the first change that does not fit."""
+        """Plan the undo of one secret per step. After a cursor, stop at the first change that does not fit."""
         location, start = self._location, self._start
         after = "" if start is None else start.name
-        if self._time is not None and (start is None or start.needs_trash):
+        if self._time is not None and (start is None or start.needs_trash_scan):
             # Each plan reads its trash entry again, so saved keys cannot be stale.
             if (saved_keys := self._scans.pop_lookup_table(self._caller.request.get("after", ""))) is None:
                 yield from self._scan_trash(self._time, after)
@@ -183,7 +183,7 @@ class FolderUndo:
             self._add_problem(location.name, UndoProblem.DENIED, message)
 
     def _plan_secret(self, name: str) -> None:
-        """Plan a secret if the caller may see it. No listing shows a removed secret until it is restored."""
+        """Plan a secret's undo if the caller may see it. Skip hidden removed secrets, which no listing reveals."""
         location = self._location
         is_removed = not location.engine.view.index_of(METADATA + name)
         if is_removed and self._find_restore_denial(name):
@@ -197,7 +197,7 @@ class FolderUndo:
             self._add_problem(name, UndoProblem.DENIED, reason)
             return
         undo = self._undoer.plan(location.engine.view, name)
-        has_metadata = is_removed and undo.secret is not None and undo.secret.has_own_metadata()
+        has_metadata = is_removed and undo.secret is not None and undo.secret.has_explicit_metadata()
         if has_metadata and location.is_folder and self._find_denial(name, [_METADATA_ACCESS]):
             self._folder_problems.add('the token lacks "update" on the metadata of a removed secret below it')
         elif undo.plan != NO_CHANGE:
@@ -228,15 +228,15 @@ class FolderUndo:
             if is_earliest and is_selected and existed_at(entry.secret, time):
                 removal_times[entry.path], self._trash_keys[entry.path] = entry.removed_at, key
 
-    def _add_plan(self, undo: SecretUndo) -> None:
+    def _add_plan(self, undo: PlannedUndo) -> None:
         """Add a plan as a change or as a problem."""
-        # An old value must be readable for the caller, or another of its tokens could read it as the latest one.
+        # Require `read`: otherwise the caller could make an old value current, and read it with another token.
         reads = [_READ_ACCESS] if undo.plan.restore_source or undo.plan.action is VersionAction.ROLL_BACK else []
         name = undo.name
         if (reason := self._find_denial(name, reads + self._list_accesses(undo))) is not None:
             self._add_problem(name, UndoProblem.DENIED, reason)
             return
-        size = 0 if undo.plan.problem else self._undoer.measure(undo)
+        size = 0 if undo.plan.problem else self._undoer.estimate_bytes(undo)
         if problem := undo.plan.problem or (UndoProblem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
             self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
         elif self._remaining_count or len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
@@ -246,7 +246,7 @@ class FolderUndo:
             self._changes.append(undo)
             self._change_descriptions.append(self._describe_change(undo))
 
-    def _list_accesses(self, undo: SecretUndo) -> list[tuple[Operation, str]]:
+    def _list_accesses(self, undo: PlannedUndo) -> list[tuple[Operation, str]]:
         """Return the operation and API prefix of each write that would make the same change by hand."""
         plan, secret = undo.plan, undo.secret
         accesses = [*_RESTORE_ACCESSES] if plan.restore_source else []
@@ -256,7 +256,7 @@ class FolderUndo:
                 accesses.append(_ACCESSES_BY_ACTION[VersionAction.UNDELETE])
         if plan.action:
             accesses.append(_ACCESSES_BY_ACTION[plan.action])
-        if plan.restores_metadata or (plan.restore_source and secret is not None and secret.has_own_metadata()):
+        if plan.restores_metadata or (plan.restore_source and secret is not None and secret.has_explicit_metadata()):
             accesses.append(_METADATA_ACCESS)
         return list(dict.fromkeys(accesses))
 
@@ -279,7 +279,7 @@ class FolderUndo:
                 f"{CHANGE_BYTES_MAX >> 20} MiB; use -partial"
             )
 
-    async def _apply(self, changes: Sequence[SecretUndo]) -> None:
+    async def _apply(self, changes: Sequence[PlannedUndo]) -> None:
         components, location = self._components, self._location
         mount = location.engine.mount
         accesses = (
@@ -294,8 +294,8 @@ class FolderUndo:
                     self._undoer.apply(tx, self._refresh_plan(tx, planned))
             await tx.commit()
 
-    def _refresh_plan(self, tx: Transaction, planned: SecretUndo) -> SecretUndo:
-        """Plan a secret again if its records changed. Raises BadRequest if the plan differs from the authorized one."""
+    def _refresh_plan(self, tx: Transaction, planned: PlannedUndo) -> PlannedUndo:
+        """Recompute a plan if its records changed. Raises BadRequest if it differs from the authorized plan."""
         if self._undoer.is_current(tx, planned):
             return planned
         undo = self._undoer.plan(tx, planned.name)
@@ -303,7 +303,7 @@ class FolderUndo:
             raise BadRequest(f"{self._location.engine.mount.path}{undo.name} changed during the request; retry")
         return undo
 
-    def _describe_change(self, undo: SecretUndo) -> dict[str, Any]:
+    def _describe_change(self, undo: PlannedUndo) -> dict[str, Any]:
         plan, secret = undo.plan, undo.secret
         return {
             "path": self._location.engine.mount.path + undo.name,

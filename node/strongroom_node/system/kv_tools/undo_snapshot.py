@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from strongroom_node.engines.kv.engine import METADATA
-from strongroom_node.engines.kv.undo import ArchivedFolder
+from strongroom_node.engines.kv.undo import SnapshotFolder
 from strongroom_node.ha.snapshots.verdict import GOOD
 from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery, ExportRequest
 from strongroom_node.sdk.errors import BadRequest
@@ -28,9 +28,9 @@ _RECORD_OVERHEAD_BYTES: Final = 150
 
 
 class _ArchiveCollector:
-    """Fills an ArchivedFolder with the parts of an export."""
+    """Collects the records exported from a snapshot into a SnapshotFolder."""
 
-    def __init__(self, archive: ArchivedFolder, location: KVLocation) -> None:
+    def __init__(self, archive: SnapshotFolder, location: KVLocation) -> None:
         self._archive, self._location = archive, location
         self._byte_count = 0
 

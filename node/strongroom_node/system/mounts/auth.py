@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -25,7 +25,9 @@ async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
     mounts = engine.components.mounts.all()
     paths = sorted(path for path, mount in mounts.items() if mount.is_auth)
     data = {
-        path.removeprefix("auth/"): encode_if_many(describe_mount(engine.components, mounts[path]), len(paths))
+        path.removeprefix("auth/"): pre_encode_if_many_records(
+            describe_mount(engine.components, mounts[path]), len(paths)
+        )
         async for path in pace(paths)
     }
     return Response(data=data, flat=True)

@@ -4,7 +4,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
@@ -29,7 +29,7 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     """List the secrets engines by path."""
     mounts = engine.components.mounts.all()
     data = {
-        path: encode_if_many(describe_mount(engine.components, mounts[path]), len(mounts))
+        path: pre_encode_if_many_records(describe_mount(engine.components, mounts[path]), len(mounts))
         async for path in pace(sorted(mounts))
         if not mounts[path].is_auth
     }
@@ -128,7 +128,7 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f'no matching mount at "{source}"{_explain_remount_in_child(engine, source, target)}')
     if source.startswith("auth/") != target.startswith("auth/"):
         raise BadRequest("cannot remount between auth methods and secrets engines")
-    components.mounts.check_free(target)
+    components.mounts.check_path_available(target)
     migration_id = random_uuid()
     await engine.mount_manager.move(mount, target, migration_id)
     response = Response(data={"migration_id": migration_id})

@@ -180,9 +180,9 @@ def _merge_config(components: Components, mount: Mount, fields: dict[str, Any]) 
         raise BadRequest("invalid value for 'listing_visibility'")
     changes = {name: fields[name] for name in _COPIED_SETTINGS if name in fields}
     changes |= {name: tuple(fields[name]) for name in _LIST_SETTINGS if name in fields}
-    for kind in ("default", "max"):
-        if ttl := fields.get(f"{kind}_lease_ttl"):
-            changes[f"{kind}_lease_ttl"] = _parse_lease_ttl(kind, ttl)
+    for ttl_kind in ("default", "max"):
+        if ttl := fields.get(f"{ttl_kind}_lease_ttl"):
+            changes[f"{ttl_kind}_lease_ttl"] = _parse_lease_ttl(ttl_kind, ttl)
     if token_type := fields.get("token_type"):
         _check_token_type(mount, token_type)
         changes["token_type"] = token_type
@@ -212,15 +212,15 @@ def _check_token_type(mount: Mount, token_type: str) -> None:
         raise BadRequest("invalid value for 'token_type'")
 
 
-def _parse_lease_ttl(kind: str, text: str) -> float:
+def _parse_lease_ttl(ttl_kind: str, text: str) -> float:
     if text == "system":
         return 0.0
     try:
         seconds = parse_duration(text)
     except DurationInvalid as error:
-        raise BadRequest(f"unable to parse {kind} TTL of {text[:64]}: {error}") from error
+        raise BadRequest(f"unable to parse {ttl_kind} TTL of {text[:64]}: {error}") from error
     if seconds < 0:
-        raise BadRequest(f"given {kind} lease TTL is negative")
+        raise BadRequest(f"given {ttl_kind} lease TTL is negative")
     return seconds
 
 
@@ -229,32 +229,34 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
     config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
     if is_auth and "token_type" in fields:
         config["token_type"] = fields["token_type"]
-    kind = fields.get("type") or ""
-    if kind == "plugin" or not kind:
-        kind = fields.get("plugin_name") or config.get("plugin_name") or ""
-    if not kind:
+    mount_type = fields.get("type") or ""
+    if mount_type == "plugin" or not mount_type:
+        mount_type = fields.get("plugin_name") or config.get("plugin_name") or ""
+    if not mount_type:
         raise BadRequest("backend type must be specified as a string")
     options = _parse_options(fields.get("options") or {})
-    if not is_auth and kind in ALIASES:
-        kind, implied_options = ALIASES[kind]
+    if not is_auth and mount_type in ALIASES:
+        mount_type, implied_options = ALIASES[mount_type]
         options = {**options, **implied_options}
     version = fields.get("plugin_version") or config.get("plugin_version") or ""
     plugin_kind = "auth" if is_auth else "secret"
-    is_legacy = not is_auth and kind in LEGACY_TYPES
-    has_builtin = is_legacy or components.plugins.has_builtin(plugin_kind, kind)
-    external_version = components.plugins.external.select_version(plugin_kind, kind, version, has_builtin=has_builtin)
+    is_legacy = not is_auth and mount_type in LEGACY_TYPES
+    has_builtin = is_legacy or components.plugins.has_builtin(plugin_kind, mount_type)
+    external_version = components.plugins.external.select_version(
+        plugin_kind, mount_type, version, has_builtin=has_builtin
+    )
     is_legacy = is_legacy and external_version is None
     if is_legacy and options.get("version", "") not in {"", "1"}:
-        raise BadRequest(f'secrets engine "{kind}" does not allow setting a version')
+        raise BadRequest(f'secrets engine "{mount_type}" does not allow setting a version')
     full_path = normalize_mount_path(path, is_auth=is_auth)
     if not is_auth and (full_path in PROTECTED_PATHS or full_path.startswith(tuple(PROTECTED_PATHS))):
         raise BadRequest(f'cannot mount "{full_path}"')
     mount = Mount(
         uuid=random_uuid(),
         path=full_path,
-        type=LEGACY_TYPES[kind] if is_legacy else kind,
-        legacy_type=kind if is_legacy else "",
-        accessor=generate_accessor(f"auth_{kind}" if is_auth else kind),
+        type=LEGACY_TYPES[mount_type] if is_legacy else mount_type,
+        legacy_type=mount_type if is_legacy else "",
+        accessor=generate_accessor(f"auth_{mount_type}" if is_auth else mount_type),
         is_auth=is_auth,
         description=fields.get("description") or "",
         options=options,
@@ -266,7 +268,7 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
         created=components.now(),
     )
     mount = msgspec.structs.replace(mount, config=_merge_config(components, mount, config))
-    components.mounts.check_free(full_path)
+    components.mounts.check_path_available(full_path)
     components.plugins.check_mountable(mount)
     return mount
 

@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.mounts.plugin_users import list_plugin_users
+from strongroom_node.system.mounts.plugin_consumers import list_plugin_consumers
 from strongroom_node.system.mounts.plugins import PLUGIN_FIELDS, parse_plugin_type
 
 if TYPE_CHECKING:
@@ -68,7 +68,8 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
 async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
     """Remove a pin, so that each mount and connection runs its own `plugin_version` again.
 
-    As in Vault, this succeeds even if such a version cannot run. A warning lists its mounts, which keep running.
+    As in Vault, this succeeds even if a mount's own version cannot start. Such mounts are not restarted, and a
+    warning lists them.
     """
     plugins = engine.components.plugins
     kind = parse_plugin_type(request)
@@ -76,13 +77,13 @@ async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
     registration = plugins.external.get(kind, name)
     if registration is None or not registration.pinned_version:
         return Response()
-    users = await list_plugin_users(engine, kind, name, registration.allowed_namespaces)
+    consumers = await list_plugin_consumers(engine, kind, name, registration.allowed_namespaces)
     response = Response()
     unstartable_accessors: set[str] = set()
-    for version in sorted(users.keys() - {registration.pinned_version}):
-        if reason := await _diagnose_version(plugins.external, registration, kind, name, version):
-            unstartable_accessors.update(user.accessor for user in users[version])
-            paths = [user.path for user in users[version]]
+    for version in sorted(consumers.keys() - {registration.pinned_version}):
+        if reason := await _find_start_error(plugins.external, registration, kind, name, version):
+            unstartable_accessors.update(consumer.accessor for consumer in consumers[version])
+            paths = [consumer.path for consumer in consumers[version]]
             path_list = ", ".join(paths[:WARNING_PATHS_MAX]) + (" and others" if len(paths) > WARNING_PATHS_MAX else "")
             response.warn(
                 f'plugin_version "{version}" of {path_list} cannot run: {reason}. '
@@ -93,7 +94,7 @@ async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
     return response
 
 
-async def _diagnose_version(
+async def _find_start_error(
     catalog: ExternalCatalog, registration: Registration, kind: str, name: str, version: str
 ) -> str:
     """Return why a version cannot run, or "" if it starts."""

@@ -24,7 +24,7 @@ def _uses_plugin(mount: Mount, kind: str, name: str) -> bool:
 
 
 async def _reload_by_name(components: Components, kinds: Iterable[str], name: str) -> list[str]:
-    """Restart an external plugin in all namespaces, and recreate the root namespace's engines that use the name.
+    """Restart an external plugin in all namespaces, and recreate the root namespace's engines of that type.
 
     Return Vault's warning for an unknown name. A known plugin that is not running causes no warning: it starts on use.
     """
@@ -40,7 +40,7 @@ async def _reload_by_name(components: Components, kinds: Iterable[str], name: st
     return [] if is_known else ["no plugins were reloaded"]
 
 
-async def reload_engines(engine: "SystemEngine", request: Request) -> Response:
+async def reload_backends(engine: "SystemEngine", request: Request) -> Response:
     """Reload the mounts in the field `mounts`, and the plugins of every kind that are named by the field `plugin`."""
     components = engine.components
     if not request.get("plugin") and not request.get("mounts"):
@@ -71,7 +71,7 @@ PATHS = (
     Path(
         "plugins/reload/backend",
         fields={"plugin": Text("Name of the plugin."), "mounts": StringList("Mounts to reload."), "scope": _SCOPE},
-        update=reload_engines,
+        update=reload_backends,
         sudo=True,
         help="Restart a plugin, or the plugins of some mounts.",
     ),

@@ -40,10 +40,10 @@ class _ArgumentList(StringList):
     is_comma_separated = False
 
     def coerce(self, value: Any) -> Any:
-        words = StringList.coerce(self, [value] if isinstance(value, str) and value else value)
-        if any("\0" in word for word in words):
+        items = StringList.coerce(self, [value] if isinstance(value, str) and value else value)
+        if any("\0" in item for item in items):
             raise FieldInvalid("must not contain a null character")
-        return words
+        return items
 
 
 def parse_plugin_type(request: Request) -> str:
@@ -139,7 +139,7 @@ def _parse_binary(request: Request) -> PluginBinary:
 
 
 async def _apply_reported_version(catalog: ExternalCatalog, binary: PluginBinary) -> tuple[PluginBinary, str]:
-    """Run a plugin, and return it with the version that it reports, and a warning if it does not run.
+    """Start a plugin to query its version. Return the binary with that version, and a warning if the start fails.
 
     As in Vault, a plugin that does not run can be registered, because its file may be replaced afterwards.
     """
@@ -178,13 +178,13 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
         and previous_executable.to_binary(binary.kind, binary.name, binary.version) != binary
     )
     is_restricted = allowed_namespaces is not None and not set(before.allowed_namespaces) <= set(allowed_namespaces)
-    if is_restricted or (is_replaced and not warning):  # a running plugin is better than one that cannot start
+    if is_restricted or (is_replaced and not warning):  # keep the old process if the new binary cannot start
         await engine.components.plugins.restart_external(binary.kind, binary.name)
     return Response(warnings=[warning]) if warning else None
 
 
-async def change_plugin(engine: "SystemEngine", request: Request) -> Response | None:
-    """Register or deregister a plugin. With one handler, OpenAPI lists the fields as parameters of the deletion too."""
+async def register_or_deregister_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+    """Register or deregister a plugin. One handler serves both, so that OpenAPI lists the fields for DELETE too."""
     if request.operation is Operation.DELETE:
         await deregister_plugin(engine, request)
         return None
@@ -243,8 +243,8 @@ PATHS = (
         },
         read=read_plugin,
         in_namespaces=True,
-        update=change_plugin,
-        delete=change_plugin,
+        update=register_or_deregister_plugin,
+        delete=register_or_deregister_plugin,
         sudo=True,
         help="Read, register or deregister a plugin.",
     ),

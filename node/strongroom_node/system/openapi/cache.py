@@ -24,8 +24,8 @@ class DocumentCache:
     async def load(self, components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
         """Return the document for these mounts.
 
-        A tenant builds one document at a time. Concurrent requests would each take a slice of every loop iteration, and
-        the memory of a document.
+        Only one document is built at a time per tenant. Each concurrent build would use CPU time in every event loop
+        iteration, and hold a whole document in memory.
         """
         key = components.namespace.id, generic_mount_paths, mount_paths
         tenant = components.namespace.tenant

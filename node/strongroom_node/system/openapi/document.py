@@ -97,7 +97,7 @@ def _describe_document(builder: "_DocumentBuilder") -> dict[str, Any]:
                     "required": ["errors"],
                     "properties": {"errors": {"type": "array", "items": {"type": "string"}}},
                 },
-                **builder.bodies,
+                **builder.body_schemas,
             },
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Vault-Token"}},
         },
@@ -112,7 +112,7 @@ class _DocumentBuilder:
 
     def __init__(self) -> None:
         self.paths: dict[str, msgspec.Raw] = {}
-        self.bodies: dict[str, msgspec.Raw] = {}
+        self.body_schemas: dict[str, msgspec.Raw] = {}
         self._operation_ids: set[str] = set()
 
     def reserve_operation_id(self, preferred_id: str, generated_id: str) -> str:
@@ -129,7 +129,7 @@ class _DocumentBuilder:
         schema: dict[str, Any] = {"type": "object", "properties": properties}
         if required:
             schema["required"] = list(required)
-        self.bodies[name] = msgspec.Raw(msgspec.json.encode(schema))
+        self.body_schemas[name] = msgspec.Raw(msgspec.json.encode(schema))
         return name
 
 
@@ -150,7 +150,7 @@ def _add_plugin_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *
         builder.paths[url] = msgspec.Raw(msgspec.json.encode(item))
     for name, schema in schemas.items():
         if name != "Errors":
-            builder.bodies.setdefault(name, msgspec.Raw(msgspec.json.encode(schema)))
+            builder.body_schemas.setdefault(name, msgspec.Raw(msgspec.json.encode(schema)))
 
 
 def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
@@ -177,18 +177,18 @@ def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
     }
     item |= {name: True for name, is_set in flags.items() if is_set} | hints.describe_path(path)
     for operation, verb in _VERBS.items():
-        if path.handler(operation) is None or (
-            verb in item and operation is Operation.LIST and _add_list_parameter(item)
-        ):
+        if path.handler(operation) is None:
             continue
-        item[verb] = _describe_operation(builder, mount, path, operation, verb)
+        if verb in item and operation is Operation.LIST:
+            _add_list_parameter(item)
+        else:
+            item[verb] = _describe_operation(builder, mount, path, operation, verb)
     builder.paths[url] = msgspec.Raw(msgspec.json.encode(item))
 
 
-def _add_list_parameter(item: dict[str, Any]) -> bool:
-    """Add an optional `list` parameter to the GET of a path that supports both read and list. Return True."""
+def _add_list_parameter(item: dict[str, Any]) -> None:
+    """Add an optional `list` parameter to the GET of a path that supports both read and list."""
     item["get"]["parameters"].append(_describe_list_parameter(required=False))
-    return True
 
 
 def _describe_list_parameter(*, required: bool) -> dict[str, Any]:

@@ -13,7 +13,7 @@ _PARAMETER: Final = re.compile(r"\{[^}]*\}")
 def get_operation_id(mount: Mount, pattern: str, verb: str) -> str:
     """Return Vault's operation ID for a mount-relative path pattern, or an empty string if Vault has none."""
     generic_pattern = _PARAMETER.sub("{}", pattern).rstrip("/")
-    return _load_names().get((f"{_get_table_prefix(mount)}/{generic_pattern}".rstrip("/"), verb), "")
+    return _load_operation_ids().get((f"{_get_table_prefix(mount)}/{generic_pattern}".rstrip("/"), verb), "")
 
 
 def get_mount_parameter(mount: Mount) -> str:
@@ -29,14 +29,14 @@ def _get_table_prefix(mount: Mount) -> str:
 
 
 @cache
-def _load_names() -> dict[tuple[str, str], str]:
+def _load_operation_ids() -> dict[tuple[str, str], str]:
     """Parse the operation IDs, keyed by path and HTTP method.
 
     Each line is a path followed by `verb=name` pairs. An indented line continues the previous one.
     """
-    names_by_key: dict[tuple[str, str], str] = {}
+    operation_ids: dict[tuple[str, str], str] = {}
     text = (auth_methods.NAMES + secrets_engines.NAMES + system_paths.NAMES).replace("\n  ", " ")
     for line in text.splitlines():
         path, *names = line.split(" ")
-        names_by_key |= {(path, verb): name for verb, _, name in (pair.partition("=") for pair in names)}
-    return names_by_key
+        operation_ids |= {(path, verb): name for verb, _, name in (pair.partition("=") for pair in names)}
+    return operation_ids

@@ -1,1 +1,1 @@
-"""The operator tools for policies: explain, test and try them, and find who holds them."""
+"""The operator tools for policies: explain decisions, run tests, preview changes, and find who holds a policy."""

@@ -69,8 +69,8 @@ _NO_VISIBLE_MOUNT_HINT: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Layer:
-    """The subject's policies in one namespace. `missing` are the names that have no policy."""
+class _NamespacePolicies:
+    """The subject's policies in one namespace. `missing` lists the attached policies that do not exist."""
 
     namespace: Namespace
     policies: dict[str, StoredPolicy] = field(default_factory=dict)
@@ -80,13 +80,13 @@ class _Layer:
 
 @dataclass(frozen=True, slots=True)
 class _Subject:
-    """The caller whose request to `namespace` is explained. The first layer is the token's home.
+    """The caller whose request to `namespace` is explained. The first layer is the token's own namespace.
 
     `rejection` is set if the request fails before the policy check.
     """
 
     namespace: Namespace
-    layers: list[_Layer]
+    layers: list[_NamespacePolicies]
     rejection: Reason | None = None
 
 
@@ -131,7 +131,7 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     if has_api_prefix(target):
         data["hints"].append(API_PREFIX_HINT)
     elif target.route is None:
-        # An allowed request would reveal a missing mount with its 404.
+        # If the request is allowed, the hint leaks nothing: the 404 would reveal the missing mount anyway.
         data["hints"].append(
             _NO_MOUNT_HINT if has_sudo or (data["allowed"] and not proposed) else _NO_VISIBLE_MOUNT_HINT
         )
@@ -207,29 +207,29 @@ def _look_up_token(components: Components, request: Request) -> TokenEntry | Non
     if entity_id and components.identity.get_entity(entity_id) is None:
         raise BadRequest("no entity has this entity_id")
     names = tuple(name.lower() for name in request.get("policies", ()))
-    return TokenEntry(key="", policies=names, entity_id=entity_id, namespace=components.namespace.token_home)
+    return TokenEntry(key="", policies=names, entity_id=entity_id, namespace=components.namespace.token_namespace_id)
 
 
 def _resolve_subject(components: Components, entry: TokenEntry | None, address: str) -> _Subject:
-    reject = partial(_Subject, components.namespace, [_Layer(components.namespace)])
+    build_rejected_subject = partial(_Subject, components.namespace, [_NamespacePolicies(components.namespace)])
     if entry is None:
-        return reject(Reason.INVALID_TOKEN)
+        return build_rejected_subject(Reason.INVALID_TOKEN)
     if address and entry.bound_cidrs and not is_address_allowed(address, entry.bound_cidrs):
-        return reject(Reason.ADDRESS_NOT_ALLOWED)
+        return build_rejected_subject(Reason.ADDRESS_NOT_ALLOWED)
     if (identity_policies := components.acl_resolver.get_identity_policies(entry)) is None:
-        return reject(Reason.ENTITY_DISABLED)
+        return build_rejected_subject(Reason.ENTITY_DISABLED)
     layers = []
     for namespace, store, names, identity in components.acl_resolver.list_policy_sources(entry, identity_policies):
         policies = {stored.name: stored for stored in store.load_policies(names)}
         missing = tuple(name for name in dict.fromkeys(names) if name not in policies)
-        layers.append(_Layer(namespace, policies, identity, missing))
+        layers.append(_NamespacePolicies(namespace, policies, identity, missing))
     return _Subject(components.namespace, layers)
 
 
 def _add_policies(subject: _Subject, namespace: Namespace, proposed: dict[str, StoredPolicy]) -> _Subject:
     """Return the subject with the proposed policies added to, or replacing, its policies in a namespace."""
     layers = {layer.namespace: layer for layer in subject.layers}
-    layer = layers.get(namespace, _Layer(namespace))
+    layer = layers.get(namespace, _NamespacePolicies(namespace))
     layers[namespace] = replace(layer, policies=layer.policies | proposed)
     return replace(subject, layers=list(layers.values()))
 

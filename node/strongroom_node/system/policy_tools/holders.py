@@ -29,11 +29,11 @@ _ROLE_FIELDS: Final = frozenset(
 )
 
 _GROUP_MAPPINGS: Final = ("groups/", "map/teams/")
-"""Paths that map an external group to policies. A token does not record its groups, so their use is unknown."""
+"""Paths that map an external group to policies. Tokens do not record such groups, so no usage is attributed."""
 
 
 class PolicyHolder(NamedTuple):
-    """A role, user, group or entity. `path` is its API path, and `usage_key` identifies its callers if known."""
+    """A role, user, group or entity. `path` is its API path, and `usage_key` selects its request totals, if known."""
 
     kind: str
     path: str
@@ -88,7 +88,7 @@ async def iter_holders(
 def _list_role_policies(
     values: Mapping[str, Any], granting_policies: Collection[str], *, with_globs: bool
 ) -> tuple[str, ...]:
-    """Return the policies of a role's tokens. For a token role, add the granting policies that it allows."""
+    """Return the policies of a role's tokens. For a token role, add those of `granting_policies` that it allows."""
     names = [
         name.strip().lower()
         for value in (values.get(field) or () for field in _POLICY_FIELDS)

@@ -14,14 +14,14 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 BODY_BYTES_MAX: Final = 256 << 10
-"""Size limit of the request body, which the CLI lacks. Every test may compile every policy, so work is quadratic."""
+"""Size limit of the request body; the CLI has none. Every test may compile every policy, so work is quadratic."""
 
 CPU_SECONDS_MAX: Final = 3.0
 """CPU time limit of a run, which holds a shared thread even if its client disconnects. 1,000 tests take 0.6 s."""
 
 
 async def run_tests(engine: "SystemEngine", request: Request) -> Response:
-    """Run the tests among the files. No stored policy is read."""
+    """Run the policy tests in the request's files. No stored policy is read."""
     files = request.get("files", {})
     if not all(isinstance(text, str) for text in files.values()):
         raise BadRequest("files must map file names to their contents")

@@ -1,4 +1,4 @@
-"""`sys/policies/try` and `sys/usage/denials`: evaluate counted requests against policies, without sending them.
+"""`sys/policies/try` and `sys/usage/denials`: evaluate the requests in the usage counters against policies.
 
 A counter whose path the caller may not see is never evaluated. Otherwise a series of proposed rules for `a*`, `ab*` and
 so on would reveal the path through the totals.
@@ -85,7 +85,7 @@ _SEVERITY: Final = {Effect.DENIED: 2, Effect.UNKNOWN: 1, Effect.ALLOWED: 0}
 
 
 class _SuppliedRequest(msgspec.Struct, forbid_unknown_fields=True):
-    """Requests from an audit log. `identity_policies` apply only if the entity does not exist here."""
+    """Identical requests from an audit log. `identity_policies` apply only if this namespace lacks the entity."""
 
     operation: str
     path: Annotated[str, msgspec.Meta(min_length=1, max_length=PATH_CHARACTERS_MAX)]
@@ -150,7 +150,7 @@ def _route_counter(engine: "SystemEngine", key: CounterKey) -> RoutedQuery:
 
 
 class _PolicyEvaluation:
-    """The evaluation of proposed policies."""
+    """Compares the decisions on recorded requests under the current and the proposed policies."""
 
     def __init__(self, query: UsageQuery, proposed: Mapping[str, StoredPolicy], changed_patterns: set[str]) -> None:
         self.totals = Tally(dict.fromkeys(("callers", "requests", "hidden", *(effect.value for effect in Effect)), 0))
@@ -160,7 +160,7 @@ class _PolicyEvaluation:
         self._is_prefix_undecidable: dict[str, bool] = {}
         self._before, self._after = _PolicyCompiler(query.engine, {}), _PolicyCompiler(query.engine, proposed)
 
-    async def run(self, counters: Mapping[CounterKey, Total], *, has_explicit_requests: bool) -> None:
+    async def run(self, counters: Mapping[CounterKey, Total], *, has_supplied_requests: bool) -> None:
         """Evaluate the counters of the callers who have a proposed policy."""
         by_caller: dict[Caller, list[Counter]] = {}
         async for counter in iter_in_slices(self._engine, counters.items()):
@@ -172,9 +172,9 @@ class _PolicyEvaluation:
                 before, after = await self._before.compile(caller), await self._after.compile(caller)
                 async for key, total in iter_in_slices(self._engine, by_caller[caller]):
                     self.totals["requests"] += total.requests
-                    if not (has_explicit_requests or self._query.is_visible(key)):
+                    if not (has_supplied_requests or self._query.is_visible(key)):
                         self.totals["hidden"] += total.requests
-                    elif (effect := self._assess(before.acl, after.acl, key)) is not None:
+                    elif (effect := self._assess_effect(before.acl, after.acl, key)) is not None:
                         self.totals[effect.value] += total.requests
                         self._add_change(effect, (key, total))
 
@@ -187,7 +187,7 @@ class _PolicyEvaluation:
         """Return the most severe changes, and among them those with the most requests."""
         return heapq.nlargest(limit, self.changes, key=lambda change: (_SEVERITY[change[0]], change[1][1].requests))
 
-    def _assess(self, before: ACL, after: ACL, key: CounterKey) -> Effect | None:
+    def _assess_effect(self, before: ACL, after: ACL, key: CounterKey) -> Effect | None:
         if key.kind is not PathKind.EXACT:
             if key.path not in self._is_prefix_undecidable:
                 self._is_prefix_undecidable[key.path] = self._is_partly_matched_by_changed_rule(key.path)
@@ -207,7 +207,7 @@ class _PolicyEvaluation:
         )
 
     async def describe_change(self, effect: Effect, counter: Counter) -> dict[str, Any]:
-        """Format a change, with the proposed rule that decides."""
+        """Format a changed decision, with a summary of the deciding rule under the proposed policies."""
         summary = "The path was not recorded in full, and the changed rules depend on the rest of it."
         if not self._is_prefix_undecidable.get(counter[0].path) or counter[0].kind is PathKind.EXACT:
             explanation = await _explain_counter(self._engine, self._after, counter[0])
@@ -226,10 +226,10 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("proposed_policies must contain at least one policy")
     after = await parse_policies(engine, list(proposed.values()))
     before = await parse_policies(engine, engine.components.policies.load_policies(tuple(proposed)))
-    has_explicit_requests = request.has("requests")
-    if has_explicit_requests and request.has("since"):
+    has_supplied_requests = request.has("requests")
+    if has_supplied_requests and request.has("since"):
         raise BadRequest('"requests" and "since" are mutually exclusive')
-    if has_explicit_requests:
+    if has_supplied_requests:
         counters = _parse_supplied_requests(engine, request.get("requests"))
     else:
         await query.start(request.get("since"))
@@ -241,13 +241,13 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     evaluation = _PolicyEvaluation(
         query, proposed, await run_in_thread_if_large(engine, before + after, list_changed_patterns, before, after)
     )
-    await evaluation.run(counters, has_explicit_requests=has_explicit_requests)
+    await evaluation.run(counters, has_supplied_requests=has_supplied_requests)
     changes = []
     for change in evaluation.rank_changes(limit):
         await engine.scans.yield_to_others()
         changes.append(await evaluation.describe_change(*change))
-    unknown_policies = [  # supplied requests arrive in many batches, and show the holders themselves
-        {"name": name, "is_held": not has_explicit_requests and await is_policy_held(engine, request, name)}
+    unknown_policies = [  # no holder scan for supplied requests: they come in many batches and name their policies
+        {"name": name, "is_held": not has_supplied_requests and await is_policy_held(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
     return query.build_response(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)

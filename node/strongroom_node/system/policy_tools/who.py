@@ -1,4 +1,4 @@
-"""`sys/who`: which policies allow a request, who holds them, and who has sent it. Also one policy's holders."""
+"""`sys/who` and `sys/policies/holders`: the policies that allow a request, their holders, and its past callers."""
 
 import heapq
 from collections.abc import Mapping
@@ -6,9 +6,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.expiration.owners import Owner
+from strongroom_node.policy.access import Access, decide_access, reduce_policy
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.explain import Query, explain
-from strongroom_node.policy.holders import Access, decide_access, reduce_policy
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-async def find_holders(engine: "SystemEngine", request: Request) -> Response:
+async def report_access(engine: "SystemEngine", request: Request) -> Response:
     """Report the policies that allow a request, their holders, and the callers that sent it."""
     usage, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
     target = route_query(engine.components, parse_query(request))
@@ -93,11 +93,11 @@ async def find_holders(engine: "SystemEngine", request: Request) -> Response:
 
 async def list_policy_holders(engine: "SystemEngine", request: Request) -> Response:
     """List the roles, users, groups and entities that name a policy, which need not exist."""
-    paths, limit = PathFilter(engine.components, await load_caller_acl(engine, request)), parse_limit(request)
+    path_filter, limit = PathFilter(engine.components, await load_caller_acl(engine, request)), parse_limit(request)
     holders: list[dict[str, str]] = []
     totals = {"holders": 0, "hidden_holders": 0}
     async for holder in iter_holders(engine, request, (request.get("name").lower(),)):
-        is_visible = paths.is_visible(holder.path)
+        is_visible = path_filter.is_visible(holder.path)
         totals["holders" if is_visible else "hidden_holders"] += 1
         if is_visible and len(holders) < limit:
             holders.append({"kind": holder.kind, "path": holder.path})
@@ -197,7 +197,7 @@ PATHS: Final = (
                 f"Maximum number of holders and of callers, up to {RESULTS_MAX}.", default=100, ignores_null=True
             ),
         },
-        update=find_holders,
+        update=report_access,
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,

@@ -33,7 +33,7 @@ _REKEY_FIELDS: Final[dict[str, Field]] = {
     "backup": Bool("Store a backup of the PGP-encrypted shares."),
     "require_verification": Bool("Activate the new key only after a threshold of its shares has been submitted."),
 }
-ROOT_FIELDS: Final[dict[str, Field]] = {
+GENERATE_ROOT_FIELDS: Final[dict[str, Field]] = {
     "otp": Text("One-time password that masks the token.", secret=True),
     "pgp_key": Text("PGP public key in base64 to encrypt the token with."),
 }
@@ -54,19 +54,19 @@ _AUTHENTICATED_PATHS: Final = {
 
 
 async def authorize_step(engine: "SystemEngine", request: Request, family: CeremonyFamily) -> bool:
-    """Return whether a token authorizes a step. Raises PermissionDenied if none does, and the ceremony needs one."""
+    """Return whether the request's token authorizes a step. Raises PermissionDenied if not and a token is required."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
     resolver, is_authorized = engine.components.acl_resolver, False
     if request.auth is not None:
         acl = await resolver.load_acl(request.auth, request.identity_policies)
         is_authorized = acl.check(request.operation, request.path, request.data, 0.0, False).allowed
-    elif engine.core.replication.gate.find_operation_entry(request) is not None:
+    elif engine.core.replication.gate.find_operation_token_entry(request) is not None:
         is_authorized = True
     if not engine.core.seal_manager.access.needs_token(family):
         return is_authorized
     request.is_allowed = is_authorized
-    if request.auth is not None and request.auth.num_uses:  # the pipeline counts no use on an unauthenticated path
+    if request.auth is not None and request.auth.num_uses:  # unauthenticated paths do not decrement num_uses
         request.auth = await resolver.get_token_store(request.auth).consume_use(request.auth)
     if is_authorized:
         return True
@@ -114,7 +114,7 @@ def _declare_path(
     name = endpoint.rpartition("/")[2]
     return Path(
         pattern,
-        fields={"init": _REKEY_FIELDS, "attempt": ROOT_FIELDS}.get(name, SHARE_FIELDS),
+        fields={"init": _REKEY_FIELDS, "attempt": GENERATE_ROOT_FIELDS}.get(name, SHARE_FIELDS),
         read=_create_handler(endpoint, "GET"),
         update=_create_handler(endpoint, "POST"),
         patch=_create_handler(endpoint, "PATCH"),
@@ -132,7 +132,7 @@ def _declare_path(
 
 def _declare_path_pair(endpoint: str) -> tuple[Path, Path]:
     if "root" in endpoint:
-        # A secondary has a DR operation token instead.
+        # A secondary generates a DR operation token instead of a root token.
         description, on_secondary = "root token generation", OnSecondary.NO_REDIRECT
     else:
         description, on_secondary = "a rekey", OnSecondary.LOCAL | OnSecondary.REKEY_ACCESS

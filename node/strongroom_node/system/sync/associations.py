@@ -87,27 +87,27 @@ def _describe_association(components: Components, association: Association) -> d
         **_describe_status(association),
     }
     entries = {}
-    for name, key in association.names.items() or [("", "")]:
-        entry = shared_fields | ({"external_name": name} if name else {}) | ({"sub_key": key} if key else {})
-        entries[f"{association.accessor}/{association.path}" + (f"/{key}" if key else "")] = entry
+    for name, sub_key in association.names.items() or [("", "")]:
+        entry = shared_fields | ({"external_name": name} if name else {}) | ({"sub_key": sub_key} if sub_key else {})
+        entries[f"{association.accessor}/{association.path}" + (f"/{sub_key}" if sub_key else "")] = entry
     return entries
 
 
-def _build_response(key: str, entries: dict[str, dict[str, str]], warnings: Iterable[str] = ()) -> Response:
-    kind, _, name = key.partition("/")
+def _build_response(destination_key: str, entries: dict[str, dict[str, str]], warnings: Iterable[str] = ()) -> Response:
+    kind, _, name = destination_key.partition("/")
     data = {"associated_secrets": entries, "store_name": name, "store_type": kind}
     return Response(data=data, warnings=list(warnings))
 
 
 async def read_associations(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Return all associations of a destination."""
-    store, key = engine.components.sync, f"{kind.name}/{request.get('name')}"
-    require_destination(store, key)
+    store, destination_key = engine.components.sync, f"{kind.name}/{request.get('name')}"
+    require_destination(store, destination_key)
     entries: dict[str, dict[str, str]] = {}
-    async for secret_id in _iter_keys(store, f"associations/{key}"):
-        if (association := store.get_association(key, secret_id)) is not None:
+    async for secret_id in _iter_keys(store, f"associations/{destination_key}"):
+        if (association := store.get_association(destination_key, secret_id)) is not None:
             entries |= _describe_association(engine.components, association)
-    return _build_response(key, entries)
+    return _build_response(destination_key, entries)
 
 
 async def _resolve_readable_secret(components: Components, request: Request) -> KVLocation:
@@ -123,14 +123,14 @@ async def _resolve_readable_secret(components: Components, request: Request) -> 
     if not engine.is_upgraded:
         await finish_upgrade(engine)
     location = KVLocation(engine, path)
-    location.require_storable(path)
+    location.validate_name_length(path)
     if not engine.view.index_of(METADATA + path):
         raise BadRequest(f"the secret {location.path} does not exist")
     return location
 
 
-def _require_capacity(store: SyncStore, key: str) -> None:
-    if store.view.count(f"associations/{key}") >= ASSOCIATIONS_MAX:
+def _require_capacity(store: SyncStore, destination_key: str) -> None:
+    if store.view.count(f"associations/{destination_key}") >= ASSOCIATIONS_MAX:
         raise BadRequest(f"a destination can have at most {ASSOCIATIONS_MAX} associations")
     capacity = store.get_config().queue_capacity
     may_be_full = len(store.list_destinations()) * ASSOCIATIONS_MAX >= capacity  # counting a long queue is slow
@@ -140,13 +140,13 @@ def _require_capacity(store: SyncStore, key: str) -> None:
 
 async def set_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Associate a secret that the caller may read, or send it again under the destination's current template."""
-    components, store, key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
+    components, store, destination_key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     location = await _resolve_readable_secret(components, request)
     require_upgraded_cluster(store)
-    destination, mount = require_destination(store, key), location.engine.mount
+    destination, mount = require_destination(store, destination_key), location.engine.mount
     secret_id = build_secret_id(mount.accessor, location.name)
-    if store.get_association(key, secret_id) is None:
-        _require_capacity(store, key)
+    if store.get_association(destination_key, secret_id) is None:
+        _require_capacity(store, destination_key)
     template_values = {
         "mount_path": mount.path,
         "template": select_template(destination),
@@ -167,55 +167,57 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
     )
     with store.view.transaction() as tx:
         components.mounts.require_live(mount, location.path)
-        require_not_being_deleted(require_destination(store, key, tx))
-        association = store.get_association(key, secret_id, tx) or association
+        require_not_being_deleted(require_destination(store, destination_key, tx))
+        association = store.get_association(destination_key, secret_id, tx) or association
         for name in copies:
-            store.claim_name(tx, key, name, secret_id)
+            store.claim_name(tx, destination_key, name, secret_id)
         names = association.names | {name: copy.key for name, copy in copies.items()}
         store.put_association(
-            tx, key, secret_id, replace(association, **template_values, names=names, is_removed=False)
+            tx, destination_key, secret_id, replace(association, **template_values, names=names, is_removed=False)
         )
-        store.enqueue(tx, key, secret_id, is_forced=True)
+        store.enqueue(tx, destination_key, secret_id, is_forced=True)
         enable_sync_for_path(tx.at(location.engine.view), location.name)
     await tx.commit()
-    return await _await_delivery(components, key, secret_id, association)
+    return await _await_delivery(components, destination_key, secret_id, association)
 
 
 async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Delete an association and its remote secrets. It is not an error if there is none."""
-    components, store, key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
+    components, store, destination_key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     mount_path, path = _parse_secret_path(request)
-    require_destination(store, key)
+    require_destination(store, destination_key)
     trashed_mounts = (entry.mount for entry in components.mounts.trash.list_entries())
     for mount in (components.mounts.get(mount_path), *(mount for mount in trashed_mounts if mount.path == mount_path)):
         if mount is None:
             continue
         secret_id = build_secret_id(mount.accessor, path)
         with store.view.transaction() as tx:
-            if (association := store.get_association(key, secret_id, tx)) is None:
+            if (association := store.get_association(destination_key, secret_id, tx)) is None:
                 continue
-            store.put_association(tx, key, secret_id, replace(association, is_removed=True))
-            store.enqueue(tx, key, secret_id)
+            store.put_association(tx, destination_key, secret_id, replace(association, is_removed=True))
+            store.enqueue(tx, destination_key, secret_id)
         await tx.commit()
-        return await _await_delivery(components, key, secret_id, association)
-    return _build_response(key, {})
+        return await _await_delivery(components, destination_key, secret_id, association)
+    return _build_response(destination_key, {})
 
 
-async def _await_delivery(components: Components, key: str, secret_id: str, before: Association) -> Response:
+async def _await_delivery(
+    components: Components, destination_key: str, secret_id: str, before: Association
+) -> Response:
     """Wait briefly for the delivery, because Vault's clients expect the outcome in the response."""
 
     def get_current() -> Association:
         removed_association = replace(before, status=SyncStatus.UNSYNCED, error="", updated_at=components.now())
-        return components.sync.get_association(key, secret_id) or removed_association
+        return components.sync.get_association(destination_key, secret_id) or removed_association
 
     await wait_for_task(components, lambda: get_current().status is not SyncStatus.PENDING)
     association = get_current()
     warnings = [association.error] if association.error else []
     if association.status is SyncStatus.PENDING and components.sync.get_config().disabled:
         warnings.append('sync is disabled in sys/sync/config; the change stays queued until "sync resume"')
-    if association.status is SyncStatus.PENDING and components.hold.is_held():
+    if association.status is SyncStatus.PENDING and components.hold.is_on_hold():
         warnings.append("this cluster is on hold; the change stays queued until sys/takeover/activate")
-    return _build_response(key, _describe_association(components, association), warnings)
+    return _build_response(destination_key, _describe_association(components, association), warnings)
 
 
 async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | None:
@@ -239,10 +241,10 @@ async def read_secret_destinations(engine: "SystemEngine", request: Request) -> 
         raise NotFound
     secret_id, entries = build_secret_id(mount.accessor, path), {}
     secret = store.get_secret(secret_id)
-    for key in secret.destinations if secret else ():
-        if (association := store.get_association(key, secret_id)) is not None:
-            kind, _, name = key.partition("/")
-            entries[key] = {"type": kind, "name": name, **_describe_status(association)}
+    for destination_key in secret.destinations if secret else ():
+        if (association := store.get_association(destination_key, secret_id)) is not None:
+            kind, _, name = destination_key.partition("/")
+            entries[destination_key] = {"type": kind, "name": name, **_describe_status(association)}
     return Response(data={"associated_destinations": entries})
 
 

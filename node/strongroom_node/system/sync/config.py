@@ -42,7 +42,7 @@ async def read_config(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def write_config(engine: "SystemEngine", request: Request) -> Response:
-    """Change the settings that the request names."""
+    """Update the settings that are present in the request."""
     changes = {name: request.fields[name] for name in _FIELDS if name in request.fields}
     if changes.get("queue_capacity", 1) < 1:
         raise BadRequest("queue_capacity must be at least 1")

@@ -1,7 +1,7 @@
-"""One delivery: makes the remote secrets of an association match its KV secret.
+"""A delivery is one attempt to make the remote secrets of an association match its KV secret.
 
 1. Read the current version, and compute the remote names and values.
-2. Commit the claims to those names. The commit also confirms that this node is still active.
+2. Claim those names: record that this association owns them. The commit also confirms that this node is still active.
 3. Write the values that differ, and delete the names that are no longer needed.
 4. Commit the status. An association that has changed since step 1 stays queued.
 """
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 OUTAGE_BACKOFF: Final = Backoff(1.0, 60.0)
 REJECTION_BACKOFF: Final = Backoff(10.0, 3600.0)
 RESEND_DELAY_SECONDS: Final = 600.0
-"""Delay until a secret is sent again after a call with an unknown outcome, which could overwrite a later call.
+"""Delay before resending a secret after a call with an unknown outcome, which may still overwrite a newer value.
 
 A destination cannot fence a former leader or a delayed call, but AWS rejects a signature after five minutes.
 """

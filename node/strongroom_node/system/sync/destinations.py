@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 DESTINATIONS_MAX: Final = 200
-"""Maximum destinations per namespace. A KV write queues its secret for each in one transaction, in up to 20 ms."""
+"""Maximum destinations per namespace. A KV write queues its secret for all in one transaction: at most 20 ms."""
 REMOVALS_CHECKED_MAX: Final = 256
-"""Maximum associations that a deletion checks. With more, it needs `purge`, even if all are being removed."""
+"""Deleting a destination with more associations than this needs `purge`, even if all of them are being removed."""
 
 NAME_FIELD: Final = Text("Name of the destination.", max_length=128)
 _NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
@@ -58,11 +58,11 @@ _RESPONSE: Final[Mapping[str, Field]] = {
 }
 
 
-def require_destination(store: SyncStore, key: str, tx: Transaction | None = None) -> Destination:
+def require_destination(store: SyncStore, destination_key: str, tx: Transaction | None = None) -> Destination:
     """Return a destination. Raises NotFound."""
-    destination = store.get_destination(key, tx)
+    destination = store.get_destination(destination_key, tx)
     if destination is None:
-        raise NotFound(f"the sync destination {key} does not exist")
+        raise NotFound(f"the sync destination {destination_key} does not exist")
     return destination
 
 
@@ -91,8 +91,8 @@ def _describe_destination(destination: Destination) -> dict[str, Any]:
 async def list_destinations_by_type(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the types that have destinations, with their names."""
     keys, names = engine.components.sync.list_destinations(), dict[str, list[str]]()
-    for key in keys:
-        kind, _, name = key.partition("/")
+    for destination_key in keys:
+        kind, _, name = destination_key.partition("/")
         names.setdefault(f"{kind}/", []).append(name)
     return (
         Response(data={"keys": list(names), "key_info": names, "total_destinations": len(keys)})
@@ -135,11 +135,11 @@ def _apply_fields(
         settings={name: value for name, value in settings.items() if value},
         template=fields.get("secret_name_template", before.template),
         granularity=fields.get("granularity", before.granularity) or SECRET_PATH,
-        tags={key: value for key, value in tags.items() if key not in removed_tags},
+        tags={tag: value for tag, value in tags.items() if tag not in removed_tags},
     )
     if len(after.tags) > kind.tags_max - 2:
         raise BadRequest(f"custom_tags: {kind.title} allows {kind.tags_max} tags, of which two are built in")
-    if _RESERVED_TAGS.intersection(key.lower() for key in after.tags):
+    if _RESERVED_TAGS.intersection(tag.lower() for tag in after.tags):
         raise BadRequest(f'custom_tags: a key must not be empty, "{VAULT_TAG}" or "{OWNER_TAG}"')
     parse_networks(after.settings)
     check_template(after)
@@ -153,7 +153,7 @@ async def _resolve_location(engine: "SystemEngine", destination: Destination) ->
     return client.location
 
 
-async def _require_readable_secrets(engine: "SystemEngine", request: Request, key: str) -> None:
+async def _require_readable_secrets(engine: "SystemEngine", request: Request, destination_key: str) -> None:
     """Raise PermissionDenied unless the caller may read each of a destination's secrets.
 
     This includes secrets that are being removed: a removal may first retry the creation, which sends the value.
@@ -162,9 +162,9 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, ke
     caller = await load_caller(components, request)
     trashed = {entry.mount.accessor: entry.mount for entry in components.mounts.trash.list_entries()}
     after = ""
-    while secret_ids := components.sync.list_associations(key, after, SLICE_RECORDS):
+    while secret_ids := components.sync.list_associations(destination_key, after, SLICE_RECORDS):
         async for secret_id in pace(secret_ids):
-            association = components.sync.get_association(key, secret_id)
+            association = components.sync.get_association(destination_key, secret_id)
             if association is None:
                 continue
             mount = components.mounts.get_by_accessor(association.accessor) or trashed.get(association.accessor)
@@ -184,22 +184,22 @@ async def write_destination(
     if not _NAME.fullmatch(name):
         raise BadRequest('a destination name must consist of letters, digits and "_", with "-" and "." allowed inside')
     require_upgraded_cluster(store)
-    key = f"{kind.name}/{name}"
-    before = require_destination(store, key) if is_patch else store.get_destination(key)
+    destination_key = f"{kind.name}/{name}"
+    before = require_destination(store, destination_key) if is_patch else store.get_destination(destination_key)
     after = _apply_fields(kind, before or Destination(type=kind.name, name=name), request.fields, is_patch=is_patch)
     location, old_location = await _resolve_location(engine, after), ""
     if before is not None:
         with suppress(BadRequest):  # the node's environment may have changed, and this write may repair that
             old_location = await _resolve_location(engine, before)
         if not old_location or kind.get_account(after.settings) != kind.get_account(before.settings):
-            await _require_readable_secrets(engine, request, key)
+            await _require_readable_secrets(engine, request, destination_key)
     with store.view.transaction() as tx:
-        current = store.get_destination(key, tx)
+        current = store.get_destination(destination_key, tx)
         if (current and _strip_sweep_state(current)) != (before and _strip_sweep_state(before)):
-            raise BadRequest(f"the sync destination {key} was modified concurrently; check it and retry")
+            raise BadRequest(f"the sync destination {destination_key} was modified concurrently; check it and retry")
         if current is None and len(store.list_destinations(tx)) >= DESTINATIONS_MAX:
             raise BadRequest(f"a namespace can have at most {DESTINATIONS_MAX} sync destinations")
-        if current is None or not store.list_associations(key, limit=1, tx=tx):
+        if current is None or not store.list_associations(destination_key, limit=1, tx=tx):
             store.put_destination(tx, after)
         elif old_location not in {location, ""}:
             raise BadRequest(
@@ -217,31 +217,33 @@ def _strip_sweep_state(destination: Destination) -> Destination:
 
 async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
     """Delete a destination once its task has removed the associations. Return the destination if it still exists."""
-    store, key = engine.components.sync, f"{kind.name}/{request.get('name')}"
+    store, destination_key = engine.components.sync, f"{kind.name}/{request.get('name')}"
     is_abandoned = bool(request.get("force_delete", False))
     with store.view.transaction() as tx:
-        destination = store.get_destination(key, tx)
+        destination = store.get_destination(destination_key, tx)
         if destination is None:
             return None
         if not (request.get("purge", False) or is_abandoned or destination.purged_at):
-            _require_no_associations(store, tx, key)
-        if store.list_associations(key, limit=1, tx=tx):
+            _require_no_associations(store, tx, destination_key)
+        if store.list_associations(destination_key, limit=1, tx=tx):
             is_abandoned = is_abandoned or destination.is_abandoned
             store.start_sweep(tx, replace(destination, purged_at=engine.components.now(), is_abandoned=is_abandoned))
         else:
-            store.delete_destination(tx, key)
+            store.delete_destination(tx, destination_key)
     await tx.commit()
-    await wait_for_task(engine.components, lambda: store.get_destination(key) is None, runs_while_paused=is_abandoned)
-    if (destination := store.get_destination(key)) is None:
-        await engine.sync_clients.evict(key)
+    await wait_for_task(
+        engine.components, lambda: store.get_destination(destination_key) is None, runs_while_paused=is_abandoned
+    )
+    if (destination := store.get_destination(destination_key)) is None:
+        await engine.sync_clients.evict(destination_key)
         return None
     warning = "the destination will be deleted after its remote secrets; read its associations for the status"
     return Response(data=_describe_destination(destination), warnings=[warning])
 
 
-def _require_no_associations(store: SyncStore, tx: Transaction, key: str) -> None:
-    secret_ids = store.list_associations(key, limit=REMOVALS_CHECKED_MAX + 1, tx=tx)
-    associations = (store.get_association(key, secret_id, tx) for secret_id in secret_ids)
+def _require_no_associations(store: SyncStore, tx: Transaction, destination_key: str) -> None:
+    secret_ids = store.list_associations(destination_key, limit=REMOVALS_CHECKED_MAX + 1, tx=tx)
+    associations = (store.get_association(destination_key, secret_id, tx) for secret_id in secret_ids)
     if len(secret_ids) > REMOVALS_CHECKED_MAX or any(
         association and not association.is_removed for association in associations
     ):

@@ -23,76 +23,76 @@ RESPONSE_WAIT_SECONDS: Final = 15.0
 RESPONSE_POLL_SECONDS: Final = 0.02
 
 
-def compute_owner_tag(engine: "SystemEngine", key: str) -> str:
+def compute_owner_tag(engine: "SystemEngine", destination_key: str) -> str:
     """Return the value of a destination's owner tag. It survives a restore, and the destination's re-creation."""
-    return compute_digest(f"{engine.mount.uuid}/{key}")
+    return compute_digest(f"{engine.mount.uuid}/{destination_key}")
 
 
-async def process_queue(engine: "SystemEngine", key: str) -> float | None:
+async def process_queue(engine: "SystemEngine", destination_key: str) -> float | None:
     """Deliver a destination's due secrets. Return when the next one is due, or None if the queue is empty."""
     store, now = engine.components.sync, engine.components.now
-    while (destination := store.get_destination(key)) is not None:
+    while (destination := store.get_destination(destination_key)) is not None:
         if destination.sweep_after is not None:
             with store.view.transaction() as tx:
-                store.continue_sweep(tx, key)
+                store.continue_sweep(tx, destination_key)
             await tx.commit()
             continue
         due_secret_ids = [
             secret_id
-            for due_time, secret_id in store.list_queue(key, CONCURRENT_DELIVERIES_MAX)
+            for due_time, secret_id in store.list_queue(destination_key, CONCURRENT_DELIVERIES_MAX)
             if due_time <= now() + 0.001
         ]
         if not due_secret_ids:
-            if await _requeue_future_dated_entries(store, key, now()):
+            if await _requeue_future_dated_entries(store, destination_key, now()):
                 continue
             break
         if store.get_config().disabled and not destination.is_abandoned:
             return now() + PAUSED_POLL_SECONDS
-        session = DestinationSession(engine, destination, compute_owner_tag(engine, key))
+        session = DestinationSession(engine, destination, compute_owner_tag(engine, destination_key))
         deliveries = (Delivery(session, secret_id).run() for secret_id in due_secret_ids)
         for outcome in await asyncio.gather(*deliveries, return_exceptions=True):
             if isinstance(outcome, BaseException):
                 raise outcome
         if session.retry_at:
             return session.retry_at
-    await _finish_purge(engine, key)
+    await _finish_purge(engine, destination_key)
     with store.view.transaction() as tx:  # sees a change whose commit is still in flight
-        destination = store.get_destination(key, tx)
+        destination = store.get_destination(destination_key, tx)
         if destination is not None and destination.sweep_after is not None:
             return now()
-        return next((due_time for due_time, _ in store.list_queue(key, 1, tx)), None)
+        return next((due_time for due_time, _ in store.list_queue(destination_key, 1, tx)), None)
 
 
-async def _requeue_future_dated_entries(store: SyncStore, key: str, now: float) -> bool:
+async def _requeue_future_dated_entries(store: SyncStore, destination_key: str, now: float) -> bool:
     """Requeue the first entries if a clock that ran ahead gave them future timestamps. Return whether any had one."""
     is_requeued = False
     with store.view.transaction() as tx:
-        for _, secret_id in store.list_queue(key, BATCH_SIZE, tx):
-            association = store.get_association(key, secret_id, tx)
+        for _, secret_id in store.list_queue(destination_key, BATCH_SIZE, tx):
+            association = store.get_association(destination_key, secret_id, tx)
             if association is not None and association.updated_at > now + STEP_SECONDS_MIN:
-                store.enqueue(tx, key, secret_id)
+                store.enqueue(tx, destination_key, secret_id)
                 is_requeued = True
     if is_requeued:
         await tx.commit()
     return is_requeued
 
 
-async def _finish_purge(engine: "SystemEngine", key: str) -> None:
+async def _finish_purge(engine: "SystemEngine", destination_key: str) -> None:
     store = engine.components.sync
     with store.view.transaction() as tx:
-        destination = store.get_destination(key, tx)
-        if destination is None or not destination.purged_at or store.list_associations(key, limit=1, tx=tx):
+        destination = store.get_destination(destination_key, tx)
+        if destination is None or not destination.purged_at or store.list_associations(destination_key, limit=1, tx=tx):
             return
-        store.delete_destination(tx, key)
+        store.delete_destination(tx, destination_key)
     await tx.commit()
-    await engine.sync_clients.evict(key)
+    await engine.sync_clients.evict(destination_key)
 
 
 async def wait_for_task(
     components: Components, is_done: Callable[[], bool], *, runs_while_paused: bool = False
 ) -> None:
     """Wait until a condition on the store holds, sync is paused, or `RESPONSE_WAIT_SECONDS` have passed."""
-    if components.hold.is_held():
+    if components.hold.is_on_hold():
         return
     store = components.sync
     with suppress(TimeoutError):

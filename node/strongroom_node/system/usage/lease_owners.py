@@ -36,7 +36,7 @@ from strongroom_storage.view import StorageView
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-DEADLINE_SECONDS: Final = 10.0
+SCAN_TIMEOUT_SECONDS: Final = 10.0
 """Time limit of one scan, well below client and load balancer timeouts. It covers a few hundred thousand leases."""
 
 SLICE_LEASES: Final = 64
@@ -62,7 +62,7 @@ _REVOKE_PREFIXES: Final = ("sys/leases/revoke/", "sys/leases/revoke-prefix/", "s
 
 
 class _LeaseScan:
-    """The scan of one request. It skips and counts the leases that a `deny` of the caller covers."""
+    """The scan of one request. It skips and counts the leases that the caller's policies explicitly deny."""
 
     def __init__(self, engine: "SystemEngine", request: Request, acl: ACL, *, is_revocation: bool = False) -> None:
         """Start after the request's cursor. Raises BadRequest."""
@@ -82,7 +82,7 @@ class _LeaseScan:
         Return the response fields of the scan. The cursor is encrypted, because it may name a hidden lease.
         """
         components = self._engine.components
-        leases, deadline = components.scope.view("lease/id/"), components.now() + DEADLINE_SECONDS
+        leases, deadline = components.scope.view("lease/id/"), components.now() + SCAN_TIMEOUT_SECONDS
         is_first_page = not self._after
         while True:
             lease_ids = leases.walk("", self._after, SLICE_LEASES)
@@ -219,7 +219,7 @@ def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
 
 
 async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Response:
-    """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is spared."""
+    """Revoke an owner's tokens, and queue its secrets for revocation. The caller's own token is not revoked."""
     if request.get("owner") == UNKNOWN_ID:
         raise BadRequest("the leases without a known owner belong to different applications; revoke them by prefix")
     leases, page = await _collect_leases(await _start_scan(engine, request, is_revocation=True), LEASES_MAX)

@@ -24,7 +24,10 @@ _ALLOWED: Final = _PathAccess(is_listable=True, is_readable=True)
 
 
 class PathFilter:
-    """A path is visible to a caller who may list its folder, or may read it by a rule that names it. A `deny` wins.
+    """Decides which paths a caller may see.
+
+    A path is visible if the caller may list its folder, or has `read` from a rule that spells out the path. A `deny`
+    takes precedence.
 
     KV secrets follow the rules of `sys/search`. A path without parameters needs only some access to its mount.
     """
@@ -72,7 +75,7 @@ class PathFilter:
 
     def _check_path(self, path: str) -> _PathAccess:
         route, acl = self._find_route(path), self._acl
-        if is_explicitly_denied(acl, path) or (route is None and self._is_former_secret_denied(path)):
+        if is_explicitly_denied(acl, path) or (route is None and self._is_denied_as_unmounted_kv_secret(path)):
             return _DENIED
         if route is not None:
             mount, relative = route.mount, path[len(route.mount.path) :]
@@ -94,7 +97,7 @@ class PathFilter:
             is_listable=is_named_by_rule or acl.check(Operation.LIST, folder).allowed, is_readable=is_readable
         )
 
-    def _is_former_secret_denied(self, path: str) -> bool:
+    def _is_denied_as_unmounted_kv_secret(self, path: str) -> bool:
         """Return whether a path outside of all mounts would be denied if it belonged to a disabled KV v2 mount."""
         for prefix in VERSIONED_PREFIXES:
             mount, separator, name = path.partition(f"/{prefix}/")

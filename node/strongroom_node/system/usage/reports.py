@@ -108,7 +108,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
         query.warnings.append(
             "There are too many leases to count in this report. sys/leases/owners counts all of them."
         )
-    top_callers = heapq.nlargest(limit, activities.items(), key=lambda item: _weigh_activity(item[1]))
+    top_callers = heapq.nlargest(limit, activities.items(), key=lambda item: _compute_activity_score(item[1]))
     callers = [
         {
             **query.describe_caller(Caller(*owner)),
@@ -120,7 +120,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
     return query.build_response(callers=callers, total_callers=len(activities))
 
 
-def _weigh_activity(activity: _Activity) -> int:
+def _compute_activity_score(activity: _Activity) -> int:
     return activity.requests + activity.logins + activity.live_tokens + activity.live_secrets
 
 
@@ -128,7 +128,7 @@ def _weigh_activity(activity: _Activity) -> int:
 
 
 async def report_growth(engine: "SystemEngine", request: Request) -> Response:
-    """Compare the numbers of tokens, leases, secrets and entities with an earlier census."""
+    """Compare the numbers of tokens, leases, secrets and entities with an earlier census (a periodic count)."""
     query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.components.usage
     limit = parse_limit(request)
     await query.start(request.get("since"))
@@ -218,7 +218,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current_version)
         write_time = 0 if version is None else version.created // MICROSECONDS
-        arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # its earlier reads are not known
+        arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # reads before this time are unknown
         if last_read >= cutoff or max(write_time, arrival_time) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None

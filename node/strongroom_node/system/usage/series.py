@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, RETENTION_SECONDS)}
-"""The length of each interval, and the longest period whose counters are not yet merged into longer intervals."""
+"""By interval name: its length, and how far back counters exist at that resolution, both in seconds."""
 
 
 async def report_requests(engine: "SystemEngine", request: Request) -> Response:

@@ -20,7 +20,7 @@ ENGINES: Final[dict[str, str]] = {
     "totp": "engines.totp",
     "transit": "engines.transit",
 }
-"""The module with the `CONVERTER` of each secrets engine, by our name of its type."""
+"""The module with the `CONVERTER` of each secrets engine, by Strongroom's name for the engine type."""
 
 AUTH_METHODS: Final[dict[str, str]] = {
     "approle": "auth.approle",

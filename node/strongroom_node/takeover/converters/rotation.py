@@ -6,7 +6,7 @@ from strongroom_node.sdk.rotation.root_schedule import RootSchedule
 from strongroom_node.takeover.context import SourceMount
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
-from strongroom_node.takeover.formats.go_json import NANOSECONDS
+from strongroom_node.takeover.formats.go_json import NANOSECONDS_PER_SECOND
 from strongroom_node.takeover.items import Item
 
 
@@ -38,7 +38,7 @@ def read_root_schedule(fields: JSONFields, now: float) -> RootSchedule:
 def _read_duration(fields: JSONFields, name: str) -> float:
     """Read a duration in seconds. Vault 1.19.0 stored seconds, and other releases store nanoseconds."""
     value = fields.integer(name)
-    return float(value) if value < NANOSECONDS else value / NANOSECONDS
+    return float(value) if value < NANOSECONDS_PER_SECOND else value / NANOSECONDS_PER_SECOND
 
 
 def schedule_rotation(mount: SourceMount, item: Item, task: str, name: str, due_at: float, system: str = "") -> None:

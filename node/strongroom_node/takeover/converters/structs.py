@@ -18,9 +18,9 @@ _GETTERS: Final[dict[Any, Callable[[JSONFields, str], Any]]] = {
 
 
 def read_struct(fields: JSONFields, record_type: type[Struct], /, **values: Any) -> Struct:
-    """Read each field that is not in `values` under its own name. An absent one gets Go's zero value, not our default.
+    """Build a struct from `values` and the same-named JSON fields. An absent field gets Go's zero value.
 
-    Numbers must be in `values`, because only the caller knows whether one is a duration.
+    Numbers must be in `values`, because only the caller knows whether a number is a duration.
     """
     for field in msgspec.structs.fields(record_type):
         if field.name not in values:

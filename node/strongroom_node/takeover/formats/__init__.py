@@ -1,1 +1,1 @@
-"""Decoders for the encodings in the storage of Vault and OpenBao. Pure."""
+"""Decoders for the encodings in the storage of Vault and OpenBao. No I/O."""

@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.takeover.errors import FormatInvalid
 
 ZERO_TIME: Final = "0001-01-01T00:00:00Z"
-NANOSECONDS: Final = 1_000_000_000
+NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 
 _decode: Final = msgspec.json.Decoder().decode
 

@@ -1,4 +1,4 @@
-"""The protobuf wire format, with the errors of a takeover."""
+"""Wrappers of the protobuf wire format decoder that raise FormatInvalid."""
 
 from typing import Final
 

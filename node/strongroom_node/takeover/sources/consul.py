@@ -66,7 +66,7 @@ def read_consul(
                 for start in range(0, len(keys), _TRANSACTION_KEYS_MAX):
                     for entry in client.fetch_entries(keys[start : start + _TRANSACTION_KEYS_MAX]):
                         yield entry.key.removeprefix(root).encode(), entry.value or b""
-        if client.fetch_index(root) > index:  # it falls when Consul drops tombstones
+        if client.fetch_index(root) > index:  # the index decreases when Consul drops tombstones
             raise TakeoverFailed("the old storage changed while it was read: stop every old server first")
     except ConsulRequestFailed as error:
         raise TakeoverFailed(f"the old storage: {error}") from error

@@ -57,8 +57,8 @@ class SnapshotReader:
     def iter_records(self) -> Generator[tuple[bytes, bytes], None, None]:
         """Yield the records in key order, and then verify the checksums. Raises TakeoverFailed."""
         try:
-            with gzip.GzipFile(fileobj=self._file) as plain:
-                stream = _LimitedStream(plain)
+            with gzip.GzipFile(fileobj=self._file) as decompressed:
+                stream = _LimitedStream(decompressed)
                 with tarfile.open(fileobj=cast("IO[bytes]", stream), mode="r|", bufsize=_BUFFER_BYTES) as archive:
                     for member in archive:
                         stream.remaining_bytes += max(member.size, 0)
@@ -120,7 +120,7 @@ class SnapshotReader:
 
 
 def _parse_state(content: IO[bytes], on_chunk: Callable[[bytes], None]) -> Iterator[tuple[bytes, bytes]]:
-    """Parse a sequence of protobuf messages, each after its length."""
+    """Parse a sequence of length-prefixed protobuf messages."""
     buffer = b""
     offset = 0
 

@@ -120,7 +120,7 @@ def test_journal_trims_in_memory_entries_and_restarts_at_a_snapshot_index(tmp_pa
     journal.trim(18)
     assert journal.base_index == 16
     assert journal.term_at(15) is None
-    journal.restart_at(40, 3)
+    journal.reset_after_snapshot(40, 3)
     assert (journal.base_index, journal.last_index, journal.last_term, journal.durable_index) == (40, 40, 3, 40)
     journal.add(b"\x00y", 41, 3)
     sync(journal)
@@ -325,7 +325,7 @@ def test_vote_is_not_written_to_a_reserve_file_that_is_a_link_or_world_writable(
 
 def test_journal_with_a_gap_before_or_after_the_applied_index_does_not_open(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
-    journal.restart_at(40, 3)
+    journal.reset_after_snapshot(40, 3)
     journal.close()
     for index, message in ((39, "begins at 41"), (41, "ends at 40")):
         storage = FileJournal(tmp_path / "journal", segment_bytes=SEGMENT_BYTES)

@@ -269,7 +269,7 @@ def test_follower_with_a_full_disk_does_not_block_commits_and_catches_up() -> No
     last_index = full.core.journal.last_index
     assert full.core.journal.durable_index < leader.core.raft.commit_index - 40
     assert last_index < leader.core.raft.commit_index - 40  # it does not buffer entries that it cannot store
-    assert leader.core.configuration.progress[full.name].acked == full.core.journal.durable_index
+    assert leader.core.configuration.progress[full.name].match_index == full.core.journal.durable_index
     assert leader.core.configuration.progress[full.name].is_full
     term = leader.core.raft.term
     world.run_for(3)

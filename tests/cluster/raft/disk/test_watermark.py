@@ -109,7 +109,7 @@ def test_lost_entries_count_toward_a_quorum_only_after_they_are_replicated_again
         ),
     )
     assert (
-        leader.configuration.progress[victim.name].acked
+        leader.configuration.progress[victim.name].match_index
         == leader.raft.get_match_index(victim.name)
         == leader.journal.last_index
         > remaining_index
@@ -175,7 +175,7 @@ def test_watermark_is_updated_after_sync_truncation_and_restart_at_a_snapshot(tm
     sync(journal)
     assert FileWatermark(tmp_path / "acknowledged").load()[0] == LogEnd(2, 6)
     journal.setCurrentTerm(3, "n1")
-    journal.restart_at(20, 3)
+    journal.reset_after_snapshot(20, 3)
     journal.close()
     assert FileWatermark(tmp_path / "acknowledged").load() == (LogEnd(3, 20), 3)
 
@@ -239,7 +239,7 @@ def test_unreadable_watermark_is_treated_as_empty(tmp_path: Path, content: bytes
     mark = FileWatermark(tmp_path / "acknowledged")
     assert mark.load() == MemoryWatermark().load() == (EMPTY_LOG_END, 0)
     mark.save_term(3)
-    mark.save_end(LogEnd(2, 9), is_synced=True)
+    mark.save_end(LogEnd(2, 9), should_sync=True)
     mark.close()
     mark.close()
     assert FileWatermark(tmp_path / "acknowledged").load() == (LogEnd(2, 9), 3)
@@ -336,10 +336,10 @@ def test_watermark_of_missing_entries_is_not_lowered_until_the_log_reaches_it(tm
     watermark.truncate_after(5)
     for end in (LogEnd(2, 9), LogEnd(1, 99)):
         watermark.advance(end)
-        watermark.restart(end)
+        watermark.reset_after_snapshot(end)
         assert watermark.has_missing_entries
         assert mark.load()[0] == LogEnd(2, 10)
-    watermark.restart(LogEnd(2, 10))
+    watermark.reset_after_snapshot(LogEnd(2, 10))
     watermark.close()
     assert not watermark.has_missing_entries
 

@@ -58,7 +58,7 @@ def test_follower_progress_is_monotonic_and_ignores_stale_rejections() -> None:
     peer = FollowerProgress(10)
     peer.record_sent(19, 100)
     peer.on_accepted(15, 3)
-    assert (peer.acked, peer.next_index) == (14, 20)
+    assert (peer.match_index, peer.next_index) == (14, 20)
     assert not peer.on_rejected(12, 3, 9) or peer.next_index == 15
     peer.record_sent(19, 100)
     assert not peer.on_rejected(16, 9, 9)  # sent before the restart
@@ -73,7 +73,7 @@ def test_next_index_is_lowered_if_the_follower_lost_acknowledged_entries() -> No
     peer.record_sent(19, 100)
     peer.on_accepted(20, 4)
     assert peer.on_rejected(12, 5, 7)
-    assert (peer.acked, peer.next_index) == (11, 12)
+    assert (peer.match_index, peer.next_index) == (11, 12)
     assert not peer.on_rejected(12, 6, 8)  # a response to an earlier message
 
 

@@ -21,7 +21,7 @@ PART = b"x" * 100
 
 class Writer:
     def __init__(self, index: int) -> None:
-        self.index, self.offset, self.stored = index, 0, 0
+        self.index, self.offset, self.stored_bytes = index, 0, 0
         self.failure: BaseException | None = None
         self.events: list[str] = []
         self.waiting: list[Callable[[], None]] = []
@@ -32,7 +32,7 @@ class Writer:
         self.offset += len(data)
 
         def store() -> None:
-            self.stored += len(data)
+            self.stored_bytes += len(data)
             stored()
 
         self.waiting.append(store)

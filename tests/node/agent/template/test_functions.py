@@ -12,7 +12,7 @@ from support.suites.template_runs import normalize_error
 from support.suites.template_values import build_secret, render, render_or_fail
 
 from strongroom_node.agent.template import SecretRead, TemplateError
-from strongroom_node.agent.template.functions import EXTERNAL_FUNCTIONS, FUNCTION_NAMES, PURE_FUNCTIONS
+from strongroom_node.agent.template.functions import FUNCTION_NAMES, PURE_FUNCTIONS, STATEFUL_FUNCTIONS
 from strongroom_node.gotemplate import BUILTINS
 from strongroom_node.gotemplate.signatures import read_signature
 
@@ -68,8 +68,8 @@ HOSTILE = [
 
 
 def list_argument_counts(name):
-    fixed, variadic, _ = read_signature(PURE_FUNCTIONS.get(name) or EXTERNAL_FUNCTIONS[name])
-    count = len(fixed) - (name in EXTERNAL_FUNCTIONS)  # without `self`
+    fixed, variadic, _ = read_signature(PURE_FUNCTIONS.get(name) or STATEFUL_FUNCTIONS[name])
+    count = len(fixed) - (name in STATEFUL_FUNCTIONS)  # without `self`
     return (count + 1, count + 2) if variadic else (count,)
 
 

@@ -45,7 +45,7 @@ async def test_device_login_completes_once_after_the_user_allows_it(oidc_mount, 
     for provider.demands_slow_down, message in ((False, "authorization_pending"), (True, "slow_down")):
         with pytest.raises(BadRequest, match=f"^{message}$"):
             await poll(oidc_mount, started)
-    assert not oidc_mount.engine.view.walk(state.STATES)
+    assert not oidc_mount.engine.view.walk(state.STATE_PREFIX)
     packed = base64.urlsafe_b64decode(started["state"] + "==")
     assert not any(code.encode() in packed for code in provider.devices)
     provider.decisions[started["user_code"]] = True
@@ -135,7 +135,7 @@ async def test_failed_direct_callback_stores_nothing(oidc_mount, provider, field
     started = await start(oidc_mount, "direct", oidc_disable_confirmation=True)
     page = await visit(oidc_mount, provider, started, **fields)
     assert (page.status, b"555-0100" in page.body) == (400, False)
-    assert not oidc_mount.engine.view.walk(state.STATES)
+    assert not oidc_mount.engine.view.walk(state.STATE_PREFIX)
 
 
 async def test_confirmed_login_fails_if_its_role_changes_and_is_deleted_when_it_expires(oidc_mount, provider):
@@ -146,7 +146,7 @@ async def test_confirmed_login_fails_if_its_role_changes_and_is_deleted_when_it_
         await poll(oidc_mount, started)
     oidc_mount.clock.advance(state.STATE_TTL_SECONDS)
     await oidc.run_periodic_cleanup(oidc_mount.engine)
-    assert not oidc_mount.engine.view.walk(state.STATES)
+    assert not oidc_mount.engine.view.walk(state.STATE_PREFIX)
 
 
 async def test_oidc_state_is_accepted_only_in_the_callback_mode_of_its_role(oidc_mount):

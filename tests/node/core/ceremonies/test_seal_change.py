@@ -14,7 +14,7 @@ from strongroom_node.core.ceremonies.root_key_store import (
     ROOT_KEY_PATH,
     SEAL_CONFIG_PATH,
 )
-from strongroom_node.core.ceremonies.seal_peers import ADOPT, Peer, handle_peer_request
+from strongroom_node.core.ceremonies.seal_peers import ADOPT_SEAL_REQUEST, Peer, handle_peer_request
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
@@ -216,7 +216,7 @@ async def test_seal_change_is_rejected_if_a_standby_has_not_staged_the_new_seal(
 
 
 async def test_unreachable_standby_blocks_the_seal_change_unless_it_is_skipped_by_name(node, standby):
-    standby.drops = {"seal-check", ADOPT}
+    standby.drops = {"seal-check", ADOPT_SEAL_REQUEST}
     with pytest.raises(BadRequest, match="standby: unreachable"):
         await change_seal(node, NEW_SEALS["static"]())
     with pytest.raises(BadRequest, match="'typo' is not the id of a standby"):
@@ -226,7 +226,7 @@ async def test_unreachable_standby_blocks_the_seal_change_unless_it_is_skipped_b
 
 
 async def test_standby_that_misses_the_notification_is_reported_and_adopts_the_new_seal_later(node, standby):
-    standby.drops = {ADOPT}
+    standby.drops = {ADOPT_SEAL_REQUEST}
     standby.seal_manager.stage_seal(NEW_SEALS["static"]())
     await standby.seal_manager.staged.adopt_if_current()
     _, (warning,) = await change_seal(node, NEW_SEALS["static"]())

@@ -110,7 +110,7 @@ async def test_unsupported_url_requirement_is_rejected_unless_it_is_already_stor
     with pytest.raises(BadRequest, match="requires channel_binding, which is not supported"):
         await configure(url, verify_connection=False)
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(conninfo, "_REQUIREMENTS", {})
+        earlier_release.setattr(conninfo, "_UNENFORCEABLE_PARAMETERS", {})
         await configure(url, verify_connection=False)
     assert (await configure(url, username="other", verify_connection=False))["username"] == "other"
 

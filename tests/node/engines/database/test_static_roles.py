@@ -361,7 +361,7 @@ async def test_resumed_rotation_sets_the_password_under_trust_authentication(nod
     with monkeypatch.context() as patched:
         patched.setattr(PasswordRotation, "set_password", stop)
         await node.expect_error("update", "database/static-roles/app", **ROLE)
-    monkeypatch.setattr(Database, "try_login", trust)
+    monkeypatch.setattr(Database, "find_login_error", trust)
     await node.request("update", "database/rotate-role/app")
     assert run_sql("SELECT 1", *await read_credentials(node)) == [(1,)]
 

@@ -44,18 +44,18 @@ def test_past_state_before_the_last_pruned_gap_is_reported_as_incomplete():
 def test_destroyed_version_is_restored_only_from_a_snapshot_with_the_same_secret_and_version():
     destroyed = SecretVersion(20, destroyed=True, destroyed_at=50)
     live = build_secret(SecretVersion(10), destroyed, SecretVersion(40))
-    archived = build_secret(SecretVersion(10), SecretVersion(20))
-    plan = plan_undo_to_time(live, None, 25, NOW, archived, 30)
+    snapshot_record = build_secret(SecretVersion(10), SecretVersion(20))
+    plan = plan_undo_to_time(live, None, 25, NOW, snapshot_record, 30)
     assert (plan.action, plan.version, plan.is_from_snapshot) == (VersionAction.ROLL_BACK, 2, True)
-    for other in (replace(archived, created=5), build_secret(SecretVersion(10))):
+    for other in (replace(snapshot_record, created=5), build_secret(SecretVersion(10))):
         assert plan_undo_to_time(live, None, 25, NOW, other, 30).problem is UndoProblem.DESTROYED
 
 
 @pytest.mark.parametrize(
-    ("first_live_version", "archive_time", "problem"), [(2, 15, None), (3, 24, UndoProblem.TRIMMED), (3, 25, None)]
+    ("first_live_version", "snapshot_time", "problem"), [(2, 15, None), (3, 24, UndoProblem.TRIMMED), (3, 25, None)]
 )
 def test_trimmed_version_is_restored_from_an_earlier_snapshot_only_if_no_version_lies_between(
-    first_live_version, archive_time, problem
+    first_live_version, snapshot_time, problem
 ):
     live = build_secret(SecretVersion(40), current=first_live_version)
-    assert plan_undo_to_time(live, None, 25, NOW, build_secret(SecretVersion(10)), archive_time).problem is problem
+    assert plan_undo_to_time(live, None, 25, NOW, build_secret(SecretVersion(10)), snapshot_time).problem is problem

@@ -188,11 +188,11 @@ async def test_snapshot_above_local_max_space_is_not_written(node):
 
 async def test_no_snapshot_is_written_to_a_nearly_full_disk(node, monkeypatch):
     await configure(node)
-    monkeypatch.setattr(module, "SPARE_BYTES", 1 << 60)
+    monkeypatch.setattr(module, "FREE_BYTES_MIN", 1 << 60)
     await node.auto.take_snapshot("daily")
     assert list_files(node) == []
     assert "MiB" in (await read_status(node))["last_snapshot_error"]
-    assert staging.SPARE_BYTES < 1 << 60
+    assert staging.FREE_BYTES_MIN < 1 << 60
 
 
 async def test_incomplete_snapshot_file_left_by_a_crash_is_deleted(node):

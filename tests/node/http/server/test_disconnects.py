@@ -105,6 +105,6 @@ async def test_head_timeout_starts_at_connect_and_after_an_empty_line():
 
 
 async def test_silent_connection_is_closed_after_the_head_timeout():
-    async with edge(timeouts=Timeouts(head=0.05, idle=1000, sweep=0.05)) as node:
+    async with edge(timeouts=Timeouts(head=0.05, idle=1000, check_interval=0.05)) as node:
         async with asyncio.timeout(60):
             assert await (await node.connect()).reader.read() == b""

@@ -121,4 +121,4 @@ async def test_new_password_is_kept_even_if_the_verification_login_keeps_failing
 
 def test_rotation_with_a_future_timestamp_does_not_postpone_the_next_one():
     passwords = Passwords(given=Account(username="app"), changed_at=9000.0)
-    assert RotationTimes(period=60).compute_after_write(passwords, 100.0) == 160
+    assert RotationTimes(period=60).compute_due_time_after_write(passwords, 100.0) == 160

@@ -84,7 +84,7 @@ async def test_new_key_is_deleted_if_the_response_to_its_creation_was_lost(rotat
     rotation.loses_response = True
     with pytest.raises(SystemUnreachable):
         await rotation.rotate()
-    await advance(rotation, root_rotation.LOST_KEY_SECONDS)
+    await advance(rotation, root_rotation.ORPHANED_KEY_DELETION_DELAY_SECONDS)
     assert (rotation.configured, rotation.keys) == ("k0", {"k0"})
 
 

@@ -14,8 +14,8 @@ from support.servers.server import free_port
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 from strongroom_node.server.diagnosis import diagnose
-from strongroom_node.server.diagnosis.machine import check_ownership, find_file_system_type
-from strongroom_node.storages.membership import VOTER_FILE
+from strongroom_node.server.diagnosis.machine import check_readability, find_file_system_type
+from strongroom_node.storages.raft_settings import DATA_OWNER_FILE
 
 AUTOMATIC_RENEWAL_ADVICE = "Start the server and unseal it: it requests a new one automatically."
 
@@ -103,7 +103,7 @@ def advertise_wildcard_address(installation):
 def use_data_of_another_node(installation):
     installation.storage = 'node_id = "two"'
     (installation.directory / "data").mkdir()
-    (installation.directory / "data" / VOTER_FILE).write_text("one")
+    (installation.directory / "data" / DATA_OWNER_FILE).write_text("one")
     (installation.directory / "data/ballot").touch()
 
 
@@ -148,9 +148,9 @@ def test_unreadable_data_file_is_reported_with_a_chown_command(tmp_path):
     for name in ("journal/1.log", "lost+found/x", "store/data.mdb"):
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).touch()
-    assert check_ownership(tmp_path) is None
-    assert check_ownership(tmp_path, lambda path: path.name != "lost+found") is None
-    finding = check_ownership(tmp_path, lambda path: path.name != "data.mdb")
+    assert check_readability(tmp_path) is None
+    assert check_readability(tmp_path, lambda path: path.name != "lost+found") is None
+    finding = check_readability(tmp_path, lambda path: path.name != "data.mdb")
     assert f"{tmp_path}/store/data.mdb cannot be read" in finding.text
     assert finding.repair.endswith(f"chown -R USER_OF_THE_SERVER {tmp_path}")
 

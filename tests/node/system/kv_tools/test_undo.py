@@ -258,7 +258,7 @@ async def test_undo_beyond_the_transaction_limit_needs_the_partial_option(node, 
 
 @pytest.mark.parametrize(("saved_entries", "scan_count"), [(1, 1), (0, 2)])
 async def test_partial_undo_resumed_with_its_cursor_has_linear_total_cost(node, monkeypatch, saved_entries, scan_count):
-    monkeypatch.setattr(scans, "SAVED_ENTRIES_MAX", saved_entries)
+    monkeypatch.setattr(scans, "CACHED_TABLE_ENTRIES_MAX", saved_entries)
     await put(node, "secret/team/05-removed", "restored")
     before = mark(node)
     await node.request("delete", "secret/metadata/team/05-removed")

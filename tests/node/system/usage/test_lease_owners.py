@@ -103,7 +103,7 @@ async def test_leases_under_a_deny_rule_are_skipped_and_counted_as_hidden(node):
 
 async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(node, monkeypatch):
     monkeypatch.setattr(lease_owners, "SLICE_LEASES", 1)
-    monkeypatch.setattr(lease_owners, "DEADLINE_SECONDS", 0)
+    monkeypatch.setattr(lease_owners, "SCAN_TIMEOUT_SECONDS", 0)
     token = await create_token(node, {"sys/leases/*": "list sudo", "sys/leases/lookup/*": "deny"})
     page = (await node.request("list", "sys/leases/owners", token)).data
     assert (page["hidden"], bool(page["next"]), "auth/" in repr(page)) == (1, True, False)
@@ -127,7 +127,7 @@ async def test_scan_yields_to_the_event_loop_and_counts_each_lease_once_across_p
 
     async def advance_clock():
         while True:
-            node.time += lease_owners.DEADLINE_SECONDS
+            node.time += lease_owners.SCAN_TIMEOUT_SECONDS
             await asyncio.sleep(0)
 
     task, pages = asyncio.create_task(advance_clock()), []

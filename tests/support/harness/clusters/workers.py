@@ -11,7 +11,7 @@ import os
 import sys
 from strongroom_node.cli.main import main
 from strongroom_node.workers.pool import WorkerPool
-WorkerPool.core_share = 0
+WorkerPool.core_connections_per_cycle = 0
 os.environ["VAULT_WORKERS"] = "2"
 sys.exit(main())
 """

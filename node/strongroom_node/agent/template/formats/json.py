@@ -8,10 +8,10 @@ from typing import Any, Final
 from strongroom_node.agent.template.responses import decode_json
 from strongroom_node.gotemplate.errors import Excerpt, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
-from strongroom_node.gotemplate.limits import check_items, replace_matches
+from strongroom_node.gotemplate.limits import check_item_count, replace_matches
 from strongroom_node.gotemplate.literals import format_float, quote
 from strongroom_node.gotemplate.times import RFC3339_NANO, Time
-from strongroom_node.gotemplate.values import Nil, Number, Struct, is_invalid_byte, name_type, sort_items
+from strongroom_node.gotemplate.values import Nil, Number, Struct, get_type_name, is_invalid_byte, sort_items
 
 _NEEDS_ESCAPE: Final = re.compile('["\\\\\0-\x1f\u2028\u2029\udc80-\udcff]')
 _NEEDS_ESCAPE_IN_HTML: Final = re.compile(_NEEDS_ESCAPE.pattern + "|[<>&]")
@@ -70,7 +70,7 @@ def _encode_scalar(value: Any, escape_pattern: re.Pattern[str]) -> str:
     if isinstance(value, Time):
         return f'"{value.format(RFC3339_NANO)}"'
     if not isinstance(value, float):
-        raise TypeError(f"json: unsupported type: {name_type(value)}")
+        raise TypeError(f"json: unsupported type: {get_type_name(value)}")
     if not math.isfinite(value):
         raise TypeError(f"json: unsupported value: {format_value(value)}")
     return format_float(value, range(-6, 21)).replace("e-0", "e-")
@@ -84,7 +84,7 @@ def _parse_finite(text: str) -> float:
 
 def parse_json(text: str) -> Any:
     """Parse JSON. Every number becomes a float, as in Go. Raises FunctionError."""
-    check_items(sum(map(text.count, ",[{")))
+    check_item_count(sum(map(text.count, ",[{")))
     try:
         return decode_json(text, _parse_finite)
     except json.JSONDecodeError as error:

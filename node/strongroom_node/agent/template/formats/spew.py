@@ -5,14 +5,14 @@ from typing import Any
 from strongroom_node.gotemplate.formatting import format_value
 from strongroom_node.gotemplate.literals import quote
 from strongroom_node.gotemplate.times import Time
-from strongroom_node.gotemplate.values import Nil, NilPointer, Struct, name_type, sort_items, to_bytes
+from strongroom_node.gotemplate.values import Nil, NilPointer, Struct, get_type_name, sort_items, to_bytes
 
 
 def dump_value(value: Any, line_prefix: str = "\n") -> str:
     """Format a value as go-spew does. `line_prefix` is the line break and indentation before each further line."""
     if value is None:
         return "(interface {}) <nil>"
-    header, inner_prefix = f"({name_type(value)}) ", line_prefix + " "
+    header, inner_prefix = f"({get_type_name(value)}) ", line_prefix + " "
     if isinstance(value, Nil):
         return f"{header.rstrip()}(<nil>)" if isinstance(value, NilPointer) else f"{header}<nil>"
     if isinstance(value, (str, list, dict)) and value:

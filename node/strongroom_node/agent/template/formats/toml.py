@@ -11,7 +11,7 @@ from strongroom_node.gotemplate.formatting import format_value
 from strongroom_node.gotemplate.limits import check_size, replace_matches
 from strongroom_node.gotemplate.literals import format_float
 from strongroom_node.gotemplate.times import RFC3339_NANO, Time
-from strongroom_node.gotemplate.values import AnyMap, Nil, Number, Struct, convert_number, name_type, sort_items
+from strongroom_node.gotemplate.values import AnyMap, Nil, Number, Struct, convert_number, get_type_name, sort_items
 
 _NEEDS_ESCAPE: Final = re.compile('["\\\\\0-\x1f\x7f]')
 _FIXED_POINT_EXPONENTS: Final = range(-400, 400)  # covers every float, so none uses scientific notation
@@ -89,5 +89,5 @@ def _encode_scalar(value: Any) -> str:
         return f"{text}.0" if value.is_integer() else text
     if isinstance(value, Time):
         return value.format(RFC3339_NANO)
-    problem = "cannot encode array with nil element" if value is None else f"unsupported type: {name_type(value)}"
+    problem = "cannot encode array with nil element" if value is None else f"unsupported type: {get_type_name(value)}"
     raise FunctionError(f"toTOML: toml: {problem}")

@@ -18,7 +18,7 @@ import yaml
 
 from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.formatting import format_value
-from strongroom_node.gotemplate.limits import DEPTH_MAX, check_items
+from strongroom_node.gotemplate.limits import DEPTH_MAX, check_item_count
 from strongroom_node.gotemplate.literals import parse_integer
 from strongroom_node.gotemplate.times import RFC3339_NANO, Time
 from strongroom_node.gotemplate.values import (
@@ -32,7 +32,7 @@ from strongroom_node.gotemplate.values import (
     Unsigned,
     convert_number,
     from_bytes,
-    name_type,
+    get_type_name,
     to_bytes,
 )
 
@@ -85,7 +85,7 @@ def _compare_strings(left: str, right: str) -> int:
         return -1 if (left_character.isalpha(), left_character) < (right_character.isalpha(), right_character) else 1
     follows_digit = left[:start].rstrip("0")[-1:].isdecimal()
 
-    def rank(text: str) -> tuple[int, int, str]:
+    def build_numeric_key(text: str) -> tuple[int, int, str]:
         suffix = text[start : start + 18]  # more digits would overflow Go's integer
         digits = suffix[: len(suffix) - len(suffix.lstrip("0123456789"))]
         return (
@@ -94,10 +94,10 @@ def _compare_strings(left: str, right: str) -> int:
             suffix[0],
         )
 
-    return -1 if rank(left) < rank(right) else 1
+    return -1 if build_numeric_key(left) < build_numeric_key(right) else 1
 
 
-def _rank_key(key: Any) -> tuple[int, Any]:
+def _build_sort_key(key: Any) -> tuple[int, Any]:
     if isinstance(key, str):
         return 2, cmp_to_key(_compare_strings)(key)
     return (1, 0) if key is None else (0, key)
@@ -126,7 +126,7 @@ def _generate_events(value: Any) -> Iterator[yaml.Event]:
         if isinstance(value, Struct):
             entries = [(name.lower(), item) for name, item in value.fields.items()]
         else:
-            entries = sorted(value.items(), key=lambda entry: _rank_key(entry[0]))
+            entries = sorted(value.items(), key=lambda entry: _build_sort_key(entry[0]))
         yield yaml.MappingStartEvent(None, None, implicit=True, flow_style=False)
         for key, item in entries:
             yield from _generate_events(key)
@@ -144,7 +144,7 @@ def _format_scalar(value: Any) -> str:
     if isinstance(value, Time):
         return value.format(RFC3339_NANO)
     if not isinstance(value, (int, float, Number)):
-        raise FunctionError(f"cannot marshal type: {name_type(value)}")
+        raise FunctionError(f"cannot marshal type: {get_type_name(value)}")
     text = format_value(convert_number(value) if isinstance(value, Number) else value)
     return {"+Inf": ".inf", "-Inf": "-.inf", "NaN": ".nan"}.get(text, text)
 
@@ -188,7 +188,7 @@ class _Reader:
 
     def _count_items(self, count: int) -> None:
         self._item_count += count
-        check_items(self._item_count)
+        check_item_count(self._item_count)
 
     def _read_node(self, event: Any, depth: int) -> Any:
         self._count_items(1)

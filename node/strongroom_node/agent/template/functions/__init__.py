@@ -31,6 +31,6 @@ PURE_FUNCTIONS: Final[dict[str, Function]] = {
 }
 CONTEXT_FUNCTIONS: Final = {**CLOCK_FUNCTIONS, **CRYPTO_FUNCTIONS, **PATTERN_FUNCTIONS, **RANDOM_FUNCTIONS}
 """The functions whose first argument is a `FunctionContext`."""
-EXTERNAL_FUNCTIONS: Final = {**CONTEXT_FUNCTIONS, **DEPENDENCY_FUNCTIONS}
+STATEFUL_FUNCTIONS: Final = {**CONTEXT_FUNCTIONS, **DEPENDENCY_FUNCTIONS}
 """The functions that each evaluation binds to its own state."""
-FUNCTION_NAMES: Final = frozenset({*PURE_FUNCTIONS, *EXTERNAL_FUNCTIONS})
+FUNCTION_NAMES: Final = frozenset({*PURE_FUNCTIONS, *STATEFUL_FUNCTIONS})

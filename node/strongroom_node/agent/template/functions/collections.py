@@ -1,4 +1,4 @@
-"""Functions on lists and maps, and those that choose between values."""
+"""Template functions on lists and maps, and conditional functions such as `default` and `ternary`."""
 
 from collections.abc import Hashable
 from functools import reduce
@@ -8,7 +8,7 @@ from strongroom_node.agent.template.functions.numbers import cast_int
 from strongroom_node.agent.template.functions.reflection import name_kind
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
-from strongroom_node.gotemplate.limits import DEPTH_MAX, check_items
+from strongroom_node.gotemplate.limits import DEPTH_MAX, check_item_count
 from strongroom_node.gotemplate.signatures import shallow
 from strongroom_node.gotemplate.values import (
     NestedList,
@@ -31,7 +31,7 @@ def _build_member_key(value: Any) -> Hashable:
 def _count_members(values: list[Any], collection: Any) -> int:
     """Count the values that are items of a list, or substrings of a string."""
     if isinstance(collection, str):
-        check_items(len(values) * len(collection) // 1024)
+        check_item_count(len(values) * len(collection) // 1024)
         return sum(type(value) is type(collection) and value in collection for value in values)
     keys = set(map(_build_member_key, collection)) if isinstance(collection, list) else set()
     return sum(_build_member_key(value) in keys for value in values)

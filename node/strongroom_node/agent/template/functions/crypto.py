@@ -1,6 +1,6 @@
 """Sprig's functions on passwords, keys and certificates. Their libraries are imported on first use.
 
-These functions block the agent, so each is charged to the evaluation's step budget: 1,000 steps for about 3 ms.
+These functions block the event loop, so each is charged to the evaluation's step budget: 1,000 steps for about 3 ms.
 """
 
 import base64
@@ -15,8 +15,8 @@ from strongroom_node.gotemplate.values import Struct, from_bytes, to_bytes
 
 _HASH_STEPS: Final = 25_000
 _SIGNATURE_STEPS: Final = 50_000
-_CURVE_STEPS: Final = 500
-_RSA_STEPS: Final = 250_000
+_EC_KEYGEN_STEPS: Final = 500
+_RSA_KEYGEN_STEPS: Final = 250_000
 _BCRYPT_COST: Final = 10
 _BCRYPT_BYTES_MAX: Final = 72
 _BLOCK_BYTES: Final = 16
@@ -108,7 +108,7 @@ def _generate_key(context: FunctionContext, kind: str) -> str:
 
     if kind not in ("", "rsa", "ecdsa", "ed25519"):
         raise FunctionError("unknown key type {}: must be rsa, ecdsa or ed25519", kind)
-    context.budget.spend(_RSA_STEPS if kind in ("", "rsa") else _CURVE_STEPS)
+    context.budget.spend(_RSA_KEYGEN_STEPS if kind in ("", "rsa") else _EC_KEYGEN_STEPS)
     return generate_key(kind)
 
 

@@ -23,9 +23,9 @@ def _encode_base64_url(text: str) -> str:
     return base64.urlsafe_b64encode(to_bytes(text)).decode()
 
 
-def _find_base64_error(text: str, symbols: str) -> int | None:
+def _find_base64_error(text: str, altchars: str) -> int | None:
     """Return the offset at which Go's decoder fails, if it does. It skips line breaks and requires padding."""
-    invalid = re.search(rf"[^A-Za-z0-9\r\n{re.escape(symbols)}]", text)
+    invalid = re.search(rf"[^A-Za-z0-9\r\n{re.escape(altchars)}]", text)
     end = invalid.start() if invalid else len(text)
     remainder = (end - text.count("\r", 0, end) - text.count("\n", 0, end)) % 4
     if not invalid:
@@ -40,10 +40,10 @@ def _find_base64_error(text: str, symbols: str) -> int | None:
     return len(text) - len(trailing_text) if trailing_text else None
 
 
-def _decode(text: str, symbols: str, prefix: str) -> str:
-    if (offset := _find_base64_error(text, symbols)) is not None:
-        raise FunctionError(f"{prefix}illegal base64 data at input byte {offset}")
-    return from_bytes(base64.b64decode(text.replace("\r", "").replace("\n", ""), symbols))
+def _decode(text: str, altchars: str, error_prefix: str) -> str:
+    if (offset := _find_base64_error(text, altchars)) is not None:
+        raise FunctionError(f"{error_prefix}illegal base64 data at input byte {offset}")
+    return from_bytes(base64.b64decode(text.replace("\r", "").replace("\n", ""), altchars))
 
 
 def decode_base64(text: str) -> str:

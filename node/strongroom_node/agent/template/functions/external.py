@@ -82,13 +82,16 @@ class ExternalFunctions:
     @property
     def missing(self) -> tuple[Dependency, ...]:
         """The dependencies so far that have no value, or an incomplete one."""
-        return (*(dependency for dependency, value in self._used.items() if value is None), *self.lost_keys)
+        return (
+            *(dependency for dependency, value in self._used.items() if value is None),
+            *self.certificates_with_lost_key,
+        )
 
     @property
-    def lost_keys(self) -> tuple[PKICertificate, ...]:
+    def certificates_with_lost_key(self) -> tuple[PKICertificate, ...]:
         """The reused certificates whose key the template has read, although no file held it."""
         certificates = self.certificates.items()
-        return tuple(request for request, (bundle, names) in certificates if bundle.is_key_lost and "Key" in names)
+        return tuple(request for request, (bundle, fields) in certificates if bundle.is_key_lost and "Key" in fields)
 
     def bind(self) -> dict[str, Function]:
         """Return the functions of this evaluation by name."""
@@ -100,7 +103,7 @@ class ExternalFunctions:
                 raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
             value = self._values.get(dependency)
             has_side_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
-            if value is None and has_side_effect and (self._has_missing_read or self.lost_keys):
+            if value is None and has_side_effect and (self._has_missing_read or self.certificates_with_lost_key):
                 return None  # its arguments may depend on the missing value, so it waits for the next evaluation
             self._has_missing_read |= value is None and not has_side_effect
             if isinstance(dependency, PKICertificate) and isinstance(value, PEMBundle):

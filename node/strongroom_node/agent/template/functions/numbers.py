@@ -12,7 +12,7 @@ from typing import Any, Final
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.errors import Excerpt
 from strongroom_node.gotemplate.formatting import format_value, sprintf
-from strongroom_node.gotemplate.limits import check_items
+from strongroom_node.gotemplate.limits import check_item_count
 from strongroom_node.gotemplate.literals import parse_integer
 from strongroom_node.gotemplate.values import (
     INT_MAX,
@@ -24,8 +24,8 @@ from strongroom_node.gotemplate.values import (
     Number,
     Unsigned,
     convert_number,
+    get_type_name,
     is_integer,
-    name_type,
     wrap_int64,
 )
 
@@ -92,7 +92,7 @@ def _check_operand(name: str, value: Any) -> Any:
     number = convert_number(value) if isinstance(value, Number) else value
     if is_integer(number) or (isinstance(number, float) and name != "modulo"):
         return number
-    raise FunctionError(f"{name}: unknown type for {{}} ({name_type(value)})", Excerpt(value, sprintf("%q", value)))
+    raise FunctionError(f"{name}: unknown type for {{}} ({get_type_name(value)})", Excerpt(value, sprintf("%q", value)))
 
 
 def _build_arithmetic(name: str, operate: Callable[[Any, Any], Any]) -> Function:
@@ -124,7 +124,7 @@ def _loop(*bounds: Any) -> Channel:
     numbers = [0]
     for bound in bounds:
         if not isinstance(bound, str) and not is_integer(bound):
-            raise FunctionError(f"loop: bad argument type: {name_type(bound)}")
+            raise FunctionError(f"loop: bad argument type: {get_type_name(bound)}")
         numbers.append(_parse_int(bound) if isinstance(bound, str) else wrap_int64(bound))
     return Channel(*numbers[-2:])
 
@@ -136,7 +136,7 @@ def _build_range_until(stop: int) -> IntList:
 def _build_range(start: int, stop: int, step: int) -> IntList:
     if not step:
         return IntList()
-    check_items((stop - start) // step)
+    check_item_count((stop - start) // step)
     return IntList(range(start, stop, step))
 
 
@@ -193,16 +193,16 @@ def _increment(value: Any) -> Int64:
     return _sum(value, 1)
 
 
-def _build_binary(operate: Callable[[int, int], int]) -> Function:
+def _build_binary_operator(operate: Callable[[int, int], int]) -> Function:
     return lambda left, right: wrap_int64(operate(_cast_int64(left), _cast_int64(right)))
 
 
 def _build_fold(operate: Callable[[int, int], int]) -> Function:
-    return lambda first, *operands: reduce(_build_binary(operate), operands, _cast_int64(first))
+    return lambda first, *operands: reduce(_build_binary_operator(operate), operands, _cast_int64(first))
 
 
 def _build_decimal_fold(operate: Callable[[Fraction, Fraction], Fraction]) -> Function:
-    """Build an operator that calculates with the decimal notation of its operands, so that 0.1 + 0.2 is 0.3."""
+    """Build an operator that uses exact decimal arithmetic, so that 0.1 + 0.2 is 0.3."""
 
     def operate_within_limit(left: Fraction, right: Fraction) -> Fraction:
         if max(left.numerator.bit_length(), left.denominator.bit_length()) > _DECIMAL_BITS_MAX:
@@ -278,9 +278,9 @@ NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "parseUint": _parse_uint,
     "sprig_add": _sum,
     "sprig_add1": _increment,
-    "sprig_sub": _build_binary(operator.sub),
-    "sprig_div": _build_binary(_divide),
-    "sprig_mod": _build_binary(_take_remainder),
+    "sprig_sub": _build_binary_operator(operator.sub),
+    "sprig_div": _build_binary_operator(_divide),
+    "sprig_mod": _build_binary_operator(_take_remainder),
     "sprig_mul": _build_fold(operator.mul),
     **dict.fromkeys(("sprig_max", "sprig_biggest"), _build_fold(max)),
     "sprig_min": _build_fold(min),

@@ -6,7 +6,7 @@ from typing import Any, Final
 from urllib.parse import quote, unquote_to_bytes
 
 from strongroom_node.gotemplate import Function, FunctionError
-from strongroom_node.gotemplate.limits import check_items
+from strongroom_node.gotemplate.limits import check_item_count
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
 _URL_PARTS: Final = ("scheme", "userinfo", "host", "hostname", "path", "query", "opaque", "fragment")
@@ -17,7 +17,7 @@ _USERINFO: Final = re.compile("[A-Za-z0-9._:~!$&'()*+,;=%@-]*")
 
 
 def _clean_path(path: str) -> str:
-    check_items(path.count("/"))
+    check_item_count(path.count("/"))
     return posixpath.normpath(path).replace("//", "/")  # POSIX keeps two leading slashes
 
 
@@ -45,7 +45,7 @@ def _unescape(text: str) -> str:
 
 
 def _escape(text: str, safe: str) -> str:
-    check_items(len(text))
+    check_item_count(len(text))
     return quote(to_bytes(text), safe)
 
 
@@ -56,7 +56,7 @@ def _normalize_userinfo(userinfo: str) -> str:
 
 
 def _parse_url(url: str) -> dict[str, Any]:
-    check_items(len(url))
+    check_item_count(len(url))
     parts: dict[str, Any] = dict.fromkeys(_URL_PARTS, "")
     remainder, _, fragment = url.partition("#")
     if re.search("[\0-\x1f\x7f]", remainder):

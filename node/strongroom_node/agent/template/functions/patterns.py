@@ -1,4 +1,4 @@
-"""Regular expression functions. Sprig's take the text before the replacement argument; Vault's take it after."""
+"""Regular expression functions. The argument order is (text, replacement) in Sprig, and the reverse in Vault."""
 
 from collections.abc import Iterator
 from itertools import islice

@@ -4,32 +4,32 @@ from typing import Any, Final
 
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.signatures import shallow
-from strongroom_node.gotemplate.values import Struct, name_type
+from strongroom_node.gotemplate.values import Struct, get_type_name
 
 _KINDS: Final = {"<nil>": "invalid", "json.Number": "string", "[]": "slice", "map[": "map", "*": "ptr", "<-": "chan"}
 
 
 @shallow
 def _name_type(value: Any) -> str:
-    return name_type(value)
+    return get_type_name(value)
 
 
 @shallow
 def name_kind(value: Any) -> str:
     """Return the kind of a value's type, as Go's package `reflect` names it."""
-    go_type = name_type(value)
+    go_type = get_type_name(value)
     default = "struct" if isinstance(value, Struct) else go_type
     return next((kind for prefix, kind in _KINDS.items() if go_type.startswith(prefix)), default)
 
 
 @shallow
 def _has_type(go_type: str, value: Any) -> bool:
-    return name_type(value) == go_type
+    return get_type_name(value) == go_type
 
 
 @shallow
 def _has_type_or_pointer(go_type: str, value: Any) -> bool:
-    return name_type(value) in (go_type, f"*{go_type}")
+    return get_type_name(value) in (go_type, f"*{go_type}")
 
 
 @shallow

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
-from strongroom_node.gotemplate.limits import check_items, check_size, replace_matches
+from strongroom_node.gotemplate.limits import check_item_count, check_size, replace_matches
 from strongroom_node.gotemplate.literals import quote
 from strongroom_node.gotemplate.values import StringList, StringMap, from_bytes, is_invalid_byte, to_bytes
 
@@ -57,9 +57,9 @@ def _classify_character(character: str) -> str:
     return {"P": ".", "N": "0"}.get(unicodedata.category(character)[0], "?")
 
 
-def _join_words(text: str, connector: str) -> str:
+def _join_words(text: str, separator: str) -> str:
     """Lowercase an identifier's words and join them. `HTTPServer`, `http2xx` and `Bld4Floor` each have two words."""
-    check_items(len(text))
+    check_item_count(len(text))
     classes = text.translate({ord(character): _classify_character(character) for character in set(text)})
     parts = list(_IDENTIFIER_PART.finditer(classes))
     kinds = [".", *(part[0][0].replace(" ", "_") for part in parts), "."]
@@ -69,9 +69,9 @@ def _join_words(text: str, connector: str) -> str:
         word = text[part.start() : part.end()]
         is_attached = (is_in_number and kind in "l0") or (kind == "0" and next_kind != "l")
         if kind not in "_." and previous not in "_." and not is_attached:
-            words.append(connector)
+            words.append(separator)
         is_in_number = kind == "0" or (is_in_number and kind == "l")
-        words.append(connector * len(word) if kind == "_" else to_lower(word))
+        words.append(separator * len(word) if kind == "_" else to_lower(word))
     return "".join(words)
 
 
@@ -156,7 +156,7 @@ def _cut_substring(start: int, end: int, text: str) -> str:
 
 
 def _split_untrimmed(separator: str, text: str) -> StringList:
-    check_items(text.count(separator))
+    check_item_count(text.count(separator))
     return StringList(text.split(separator) if separator else text)
 
 

@@ -28,8 +28,8 @@ class _Version(Struct):
         labels = self.prerelease.split(".")
         if max(self.numbers) > UINT_MAX or any(re.fullmatch("0[0-9]+", label) for label in labels):
             raise FunctionError("invalid semantic version")
-        ranks = [(0, int(label), "") if label.isdecimal() else (1, 0, label) for label in labels]
-        self.rank = (self.numbers, not self.prerelease, ranks)
+        label_keys = [(0, int(label), "") if label.isdecimal() else (1, 0, label) for label in labels]
+        self.sort_key = (self.numbers, not self.prerelease, label_keys)
 
     @property
     def methods(self) -> Mapping[str, Callable[..., Any]]:
@@ -55,7 +55,7 @@ class _Version(Struct):
     def compare(self, other: Any) -> int:
         if not isinstance(other, _Version):
             raise FunctionError("wrong type for value; expected *semver.Version")
-        return (self.rank > other.rank) - (self.rank < other.rank)
+        return (self.sort_key > other.sort_key) - (self.sort_key < other.sort_key)
 
     def _to_string(self) -> str:
         suffix = (self.prerelease and f"-{self.prerelease}") + (self._metadata and f"+{self._metadata}")
@@ -93,7 +93,7 @@ def _satisfies(version: _Version, operator: str, pattern: str, prerelease: str) 
 
 
 def _meets_constraint(constraint: str, text: str) -> bool:
-    """Return whether a version meets a constraint. A prerelease meets only an alternative that names a prerelease."""
+    """Return whether a version meets a constraint. A prerelease matches only a `||` branch with a prerelease."""
     alternatives = _RANGE.sub(r">=\g<low>, <=\g<high>", constraint[:_LENGTH_MAX]).split("||")
     if len(constraint) > _LENGTH_MAX or not all(map(_CONJUNCTION.fullmatch, alternatives)):
         raise FunctionError("improper constraint: {}", constraint)

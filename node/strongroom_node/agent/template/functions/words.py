@@ -6,13 +6,13 @@ from typing import Final
 
 from strongroom_node.agent.template.functions.text import SPACES, to_lower, to_upper
 from strongroom_node.gotemplate import Function
-from strongroom_node.gotemplate.limits import check_items, check_size, replace_matches
+from strongroom_node.gotemplate.limits import check_item_count, check_size, replace_matches
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
 _WORD: Final = re.compile(f"[^{SPACES}]+")
 _TITLE_WORD: Final = re.compile(f"[^\0-/:-@[-^`{{-\x7f{SPACES}]+")
 """Go's `strings.Title` ends a word at white space, and at ASCII other than letters, digits and the underscore."""
-_CONNECTORS: Final = f"-_{SPACES}"
+_WORD_SEPARATORS: Final = f"-_{SPACES}"
 
 
 def _capitalize_words(text: str) -> str:
@@ -35,7 +35,7 @@ def _read_as_latin1(text: str) -> str:
 
 
 def _take_initials(text: str) -> str:
-    check_items(len(text))
+    check_item_count(len(text))
     return "".join(word[0] for word in _WORD.findall(_read_as_latin1(text)))
 
 
@@ -46,12 +46,12 @@ def _remove_spaces(text: str) -> str:
 
 
 def _to_pascal_case(text: str) -> str:
-    """Capitalize each word, and remove one connector before it. An upper-case word keeps only its first capital."""
-    check_items(len(text))
-    runs = ["".join(run) for _, run in groupby(text, _CONNECTORS.__contains__)]
+    """Capitalize each word, and remove one separator before it. An upper-case word keeps only its first capital."""
+    check_item_count(len(text))
+    runs = ["".join(run) for _, run in groupby(text, _WORD_SEPARATORS.__contains__)]
     parts = []
     for index, run in enumerate(runs):
-        if run[0] in _CONNECTORS:
+        if run[0] in _WORD_SEPARATORS:
             parts.append(run[:-1] if 0 < index < len(runs) - 1 else run)
             continue
         capitals = next((offset for offset, letter in enumerate(run) if not letter.isupper()), len(run))
@@ -75,7 +75,7 @@ def _abbreviate_both(offset: int, width: int, text: str) -> str:
 
 def _wrap_lines(text: str, width: int, separator: str, *, splits_words: bool) -> str:
     raw, width = to_bytes(text), max(width, 1)
-    check_items(len(raw))
+    check_item_count(len(raw))
     lines, offset = [], 0
     while len(raw) - offset > width:
         if raw[offset : offset + 1] == b" ":

@@ -51,31 +51,37 @@ class _Addresses(list[InterfaceAddress]):
 
 def evaluate_expression(expression: str, addresses: Sequence[InterfaceAddress]) -> str:
     """Evaluate an expression on the addresses of a host. Raises TemplateError."""
-    host = _Addresses(addresses)
+    host_addresses = _Addresses(addresses)
     functions: dict[str, Function] = {
         **BUILTINS,
-        "GetAllInterfaces": lambda: host,
-        "GetDefaultInterfaces": lambda: _Addresses(interface for interface in host if interface.has_default_route),
-        "GetPrivateInterfaces": lambda: _rank_routable(host, is_private=True),
-        "GetPublicInterfaces": lambda: _rank_routable(host, is_private=False),
-        "GetPrivateIP": lambda *_ignored: _read_first_attribute("address", _rank_routable(host, is_private=True)),
-        "GetPublicIP": lambda *_ignored: _read_first_attribute("address", _rank_routable(host, is_private=False)),
-        "GetPrivateIPs": lambda: _join_ips(_select_routable(host, is_private=True)),
-        "GetPublicIPs": lambda: _join_ips(_select_routable(host, is_private=False)),
-        "GetInterfaceIP": lambda pattern: _find_interface_ip(_include("name", str(pattern), host)),
-        "GetInterfaceIPs": lambda pattern: _join_ips(_include("name", str(pattern), host)),
+        "GetAllInterfaces": lambda: host_addresses,
+        "GetDefaultInterfaces": lambda: _Addresses(
+            interface for interface in host_addresses if interface.has_default_route
+        ),
+        "GetPrivateInterfaces": lambda: _sort_routable(host_addresses, is_private=True),
+        "GetPublicInterfaces": lambda: _sort_routable(host_addresses, is_private=False),
+        "GetPrivateIP": lambda *_ignored: _read_first_attribute(
+            "address", _sort_routable(host_addresses, is_private=True)
+        ),
+        "GetPublicIP": lambda *_ignored: _read_first_attribute(
+            "address", _sort_routable(host_addresses, is_private=False)
+        ),
+        "GetPrivateIPs": lambda: _join_ips(_select_routable(host_addresses, is_private=True)),
+        "GetPublicIPs": lambda: _join_ips(_select_routable(host_addresses, is_private=False)),
+        "GetInterfaceIP": lambda pattern: _find_interface_ip(_include("name", str(pattern), host_addresses)),
+        "GetInterfaceIPs": lambda pattern: _join_ips(_include("name", str(pattern), host_addresses)),
         "attr": _read_first_attribute,
         "exclude": _exclude,
         "include": _include,
         "join": _join,
         "limit": _limit,
-        "math": _calculate,
+        "math": _apply_math_to_all,
         "offset": _skip,
         "sort": _sort,
         "unique": _drop_adjacent_duplicates,
     }
     tree = parse("{{ " + expression + " }}", functions, syntax=Syntax(is_lenient=True))
-    return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render(host)
+    return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render(host_addresses)
 
 
 def _check_addresses(value: Any) -> _Addresses:
@@ -88,7 +94,7 @@ def _select_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
     return _filter("rfc", SPECIAL_PURPOSE_RFC, _include("flag", "forwardable", addresses), is_included=is_private)
 
 
-def _rank_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
+def _sort_routable(addresses: _Addresses, *, is_private: bool) -> _Addresses:
     return _sort("default,type,size", _include("flag", "up", _select_routable(addresses, is_private=is_private)))
 
 
@@ -140,7 +146,7 @@ def _exclude(selector: str, values: str, addresses: Any) -> _Addresses:
 
 
 def _filter(selector: str, values: str, addresses: Any, *, is_included: bool) -> _Addresses:
-    """Select addresses. As in go-sockaddr, each of several networks, RFCs or types contributes its own selection."""
+    """Select addresses. As in go-sockaddr, the results for several networks, RFCs or types are concatenated."""
     predicates = _build_predicates(selector, values)
     pairs = [(interface, predicate) for predicate in predicates for interface in _check_addresses(addresses)]
     if selector.lower() == "type":
@@ -220,7 +226,7 @@ def _precedes(left: InterfaceAddress, right: InterfaceAddress, clauses: Iterable
     return False
 
 
-def _calculate(operation: str, value: str, addresses: Any) -> _Addresses:
+def _apply_math_to_all(operation: str, value: str, addresses: Any) -> _Addresses:
     name = operation.lower()
     pattern = {"address": "[+-][0-9]{1,19}", "network": "[+-][0-9]{1,19}", "mask": "[0-9]{1,3}"}.get(name)
     if pattern is None or not re.fullmatch(pattern, value):

@@ -15,7 +15,7 @@ _ADDRESS_SPANS: Final[dict[int, tuple[int, int]]] = {socket.AF_INET: (4, 4), soc
 _ROUTES: Final = Path("/proc/net/route")
 
 
-class _Entry(ctypes.Structure):
+class _IfAddrs(ctypes.Structure):
     """The start of `struct ifaddrs`."""
 
     _fields_ = (
@@ -36,7 +36,7 @@ def list_interface_addresses() -> list[InterfaceAddress]:
     try:
         addresses, pointer = [], head.value
         while pointer:
-            entry = _Entry.from_address(pointer)
+            entry = _IfAddrs.from_address(pointer)
             pointer = entry.next
             family = int.from_bytes(ctypes.string_at(entry.address, 2), sys.byteorder) if entry.address else 0
             if family in _ADDRESS_SPANS and entry.netmask:
@@ -47,7 +47,7 @@ def list_interface_addresses() -> list[InterfaceAddress]:
     return sorted(addresses, key=lambda interface: indexes.get(interface.name, 0))
 
 
-def _parse_entry(entry: _Entry, family: int, default_interface: str) -> InterfaceAddress:
+def _parse_entry(entry: _IfAddrs, family: int, default_interface: str) -> InterfaceAddress:
     offset, size = _ADDRESS_SPANS[family]
     prefix_length = int.from_bytes(ctypes.string_at(entry.netmask + offset, size)).bit_count()
     address = ip_interface((ctypes.string_at(entry.address + offset, size), prefix_length))

@@ -27,20 +27,20 @@ class ExternalDatabase:
     """Calls a plugin with one configuration. The instance is opened on first use, and again after a crash or reload."""
 
     def __init__(
-        self, config: Config, open_plugin: Callable[[], Awaitable[PluginChannel]], connection: Callable[[], Connection]
+        self, config: Config, open_plugin: Callable[[], Awaitable[PluginChannel]], get_health: Callable[[], Connection]
     ) -> None:
-        """Initialize without starting the plugin. `connection` returns the node's health record for the database."""
+        """Initialize without starting the plugin. `get_health` returns the node's health record for the database."""
         self.config = config
         self._open_plugin = open_plugin
-        self._connection = connection
+        self._get_health = get_health
         self._channel: PluginChannel | None = None
         self._channel_lock = asyncio.Lock()
         self._calls_in_flight = 0
         self._is_closed = False
         self._has_failed = False
 
-    async def initialize_once(self, *, verify: bool, password: str | None = None) -> dict[str, Any]:
-        """Initialize a separate instance, and return the settings that the plugin wants stored.
+    async def initialize_temporary_instance(self, *, verify: bool, password: str | None = None) -> dict[str, Any]:
+        """Initialize and close a separate instance, and return the settings that the plugin wants stored.
 
         With `verify`, this tests the login of the root user, with `password` if it is set. Raises PluginRejected.
         """
@@ -57,7 +57,7 @@ class ExternalDatabase:
         """
         self._calls_in_flight += 1
         try:
-            with self._connection().track_call(operation):
+            with self._get_health().track_call(operation):
                 return await self._send(await self._get_channel(), method, message, reply_type, secrets)
         except RequestError:
             self._has_failed = True
@@ -79,7 +79,7 @@ class ExternalDatabase:
         After a failed call, the instance is reinitialized unless other calls are using it. The protocol has no error
         code for an outage, so only a failed login shows that revocations must wait instead of using up their attempts.
         """
-        with self._connection().track_waiting():
+        with self._get_health().track_waiting():
             async with self._channel_lock:
                 needs_reinitialization = self._has_failed and self._calls_in_flight == 1
                 if self._channel is not None and self._channel.is_alive and not needs_reinitialization:

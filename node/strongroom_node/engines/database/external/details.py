@@ -32,7 +32,7 @@ def build_details(config: Config, password: str | None = None) -> dict[str, Any]
 
 
 def apply_details(config: Config, details: Mapping[str, Any]) -> Config:
-    """Return a connection with `details`, whose password becomes the root password unless it was already rotated."""
+    """Return a connection with `details`, whose password becomes the root password unless a rotation replaced it."""
     check_details(details)
     username = details.get("username") or ""
     password = details.get("password") or ""

@@ -20,7 +20,7 @@ from strongroom_storage.conninfo import (
 PASSWORD: Final = "{{password}}"
 
 HOSTS_MAX: Final = 8
-CHARACTERS_MAX: Final = 4096
+URL_CHARACTERS_MAX: Final = 4096
 """Maximum length of `connection_url`. Parsing a MySQL DSN takes quadratic time."""
 
 _FILE_OPTIONS: Final = {
@@ -89,8 +89,8 @@ def parse_mysql_dsn(url: str) -> ConnectionURL:
 @contextmanager
 def _guard_parsing(url: str) -> Iterator[None]:
     """Check the length of a URL, and translate the parser's errors."""
-    if len(url) > CHARACTERS_MAX:
-        raise BadRequest(f"connection_url has more than {CHARACTERS_MAX} characters")
+    if len(url) > URL_CHARACTERS_MAX:
+        raise BadRequest(f"connection_url has more than {URL_CHARACTERS_MAX} characters")
     try:
         yield
     except ConninfoInvalid as error:

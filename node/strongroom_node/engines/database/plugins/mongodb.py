@@ -54,7 +54,7 @@ class MongoDB:
             raise SystemRejected(
                 "the MongoDB driver is not installed on this node: install strongroom[mongodb] on every node"
             )
-        from strongroom_node.engines.database.plugins.mongodb_session import open_session  # noqa: PLC0415 - an extra
+        from strongroom_node.engines.database.plugins.mongodb_session import open_session  # noqa: PLC0415 - optional
 
         return await open_session(address, username, password, tls)
 

@@ -25,7 +25,7 @@ from strongroom_node.engines.database.plugins.port import (
     UserRemoval,
 )
 from strongroom_node.engines.database.plugins.tls import build_client_context
-from strongroom_node.engines.database.redaction import CHARACTERS_MAX, redact_message
+from strongroom_node.engines.database.redaction import REDACTED_CHARACTERS_MAX, redact_message
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_storage.memory_file import expose_as_file
 
@@ -81,9 +81,11 @@ class MongoDBSession:
             _require_write_concern(error.details or {})
             raise _translate_failure(error, next(iter(command)), database, change or UserChange("")) from None
         except ConfigurationError as error:
-            raise SystemRejected(str(error)[:CHARACTERS_MAX]) from None
+            raise SystemRejected(str(error)[:REDACTED_CHARACTERS_MAX]) from None
         except PyMongoError as error:
-            raise SystemUnreachable(re.split(r", Timeout: | \(configured ", str(error))[0][:CHARACTERS_MAX]) from None
+            raise SystemUnreachable(
+                re.split(r", Timeout: | \(configured ", str(error))[0][:REDACTED_CHARACTERS_MAX]
+            ) from None
         _require_write_concern(reply)
         return reply
 
@@ -93,7 +95,7 @@ class MongoDBSession:
         return not self._username or bool(reply.get("authInfo", {}).get("authenticatedUsers"))
 
     async def begin(self) -> bool:
-        """Check the login. The driver reconnects by itself, with a password that a rotation may have replaced."""
+        """Return whether the login still works: the driver may reconnect with a password that was since rotated."""
         try:
             return await self.is_authenticated()
         except PasswordRejected:
@@ -188,7 +190,9 @@ def _read_mark(user: Mapping[str, Any]) -> str:
 def _require_write_concern(reply: Mapping[str, Any]) -> None:
     """Raise SystemUnreachable if a write is not replicated as required, so that a failover could undo it."""
     if failure := reply.get("writeConcernError"):
-        raise SystemUnreachable(f"the write concern was not met: {str(failure.get('errmsg'))[:CHARACTERS_MAX]}")
+        raise SystemUnreachable(
+            f"the write concern was not met: {str(failure.get('errmsg'))[:REDACTED_CHARACTERS_MAX]}"
+        )
 
 
 def _translate_failure(error: OperationFailure, command: str, database: str, change: UserChange) -> Exception:
@@ -242,7 +246,9 @@ async def _log_in(address: DatabaseAddress, options: dict[str, Any], auth_source
                 **_build_tls_options(address.tls, tls, files),
             )
         except (PyMongoError, ValueError, BadRequest) as error:
-            raise SystemRejected(f"the connection's settings are invalid: {str(error)[:CHARACTERS_MAX]}") from None
+            raise SystemRejected(
+                f"the connection's settings are invalid: {str(error)[:REDACTED_CHARACTERS_MAX]}"
+            ) from None
         session = MongoDBSession(client, address, options.get("username") or "", auth_source)
         try:
             await session.is_authenticated()

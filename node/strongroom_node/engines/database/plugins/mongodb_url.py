@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
-from strongroom_node.engines.database.plugins.connection_url import CHARACTERS_MAX, PASSWORD
+from strongroom_node.engines.database.plugins.connection_url import PASSWORD, URL_CHARACTERS_MAX
 from strongroom_node.engines.database.plugins.port import ConnectionURL, DatabaseAddress
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
@@ -65,7 +65,7 @@ class _WriteConcern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def parse_mongodb_url(url: str) -> ConnectionURL:
     """Parse a `mongodb` or `mongodb+srv` URL. Raises BadRequest."""
-    match = _URL.fullmatch(url) if len(url) <= CHARACTERS_MAX else None
+    match = _URL.fullmatch(url) if len(url) <= URL_CHARACTERS_MAX else None
     if match is None:
         raise BadRequest(_URL_FORMAT_ERROR)
     hosts = tuple(_parse_host(text) for text in match["hosts"].split(","))
@@ -85,7 +85,7 @@ def parse_mongodb_url(url: str) -> ConnectionURL:
 
 def _parse_host(text: str) -> tuple[str, int]:
     match = _HOST.fullmatch(text.lower())
-    if unquote(text).lower().partition(":")[0].endswith(".sock"):  # the driver takes such a name for a path
+    if unquote(text).lower().partition(":")[0].endswith(".sock"):  # the driver treats this as a socket path
         raise BadRequest("connection_url must name TCP hosts, not a Unix socket")
     if match is None or not 0 < int(match["port"] or DEFAULT_PORT) < 1 << 16:
         raise BadRequest(_URL_FORMAT_ERROR)

@@ -113,7 +113,7 @@ class MySQLSession:
         """Do nothing: MySQL commits a user as soon as its statement runs."""
 
     async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- MySQL stores no mark
-        """Run the creation statements. A failure drops the partial user, so the name must not exist beforehand."""
+        """Run the creation statements. A failure drops the partly created user, so the name must be unused."""
         with _translate_errors(change):
             accounts = await self._query_accounts(_quote_string(change.username))
         if accounts:
@@ -154,7 +154,7 @@ class MySQLSession:
         A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
         """
         removals = [removal for removal in removals if not removal.mark]
-        default_usernames = [removal.change.username for removal in removals if not removal.change.statements]
+        usernames_to_drop = [removal.change.username for removal in removals if not removal.change.statements]
         for removal in removals:
             with _translate_errors():
                 has_custom_removal = (
@@ -167,11 +167,11 @@ class MySQLSession:
                 except StatementRejected:
                     await self._lock_out([removal.change.username])
                     raise
-        if default_usernames:
+        if usernames_to_drop:
             try:
-                await self._drop_users(default_usernames)
+                await self._drop_users(usernames_to_drop)
             except StatementRejected:
-                await self._lock_out(default_usernames)  # MySQL does not drop the definer of a view or routine
+                await self._lock_out(usernames_to_drop)  # MySQL does not drop the definer of a view or routine
                 raise
         if usernames := [removal.change.username for removal in removals if removal.ends_sessions]:
             await self._terminate_sessions(usernames)

@@ -1,4 +1,8 @@
-"""The interface of a database plugin."""
+"""The interface of a database plugin.
+
+A *change* is the statements of one operation, such as a user's creation; a transaction, where the database has them.
+A *mark* is an ownership mark: a text stored with a database user that names the mount and the lease that created it.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -64,7 +68,7 @@ class ConnectionURL:
     is_percent_encoded: bool = False
     """Whether this is a PostgreSQL URI, whose password is percent-encoded, and not a `key=value` list."""
     is_never_escaped: bool = False
-    """Whether Vault never percent-encodes `password` for this kind of URL, so that its driver decodes any escapes."""
+    """Whether Vault inserts `password` into this kind of URL unescaped, so that its driver percent-decodes it."""
 
 
 @renamed_fields(may_outlast="may_outlast_timeout")
@@ -149,7 +153,7 @@ class DatabaseSession(Protocol):
         """Run renewal or rotation statements. Return a warning for the operator, if there is one."""
 
     async def prepare_user(self, change: UserChange, mark: str) -> None:
-        """Run the part of `create_user` that the database rolls back automatically if that call does not follow."""
+        """Run the uncommitted first phase of a creation, which the database rolls back unless `create_user` follows."""
 
     async def create_user(self, change: UserChange, mark: str) -> None:
         """Run the creation statements, and store `mark` with the user if the database supports that."""

@@ -79,7 +79,7 @@ JOIN pg_roles r ON r.oid = d.objoid
 WHERE d.classoid = 'pg_authid'::regclass AND starts_with(d.description, $1) ORDER BY 1 LIMIT $2"""
 _MEMBERSHIPS_QUERY: Final = """SELECT pg_get_userbyid(member)::text, pg_get_userbyid(roleid)::text FROM pg_auth_members
 WHERE pg_get_userbyid(member) = ANY($1::text[])"""
-_SET_MARK: Final = """DO $strongroom$ BEGIN COMMENT ON ROLE {name} IS {mark};
+_SET_OWNERSHIP_MARK: Final = """DO $strongroom$ BEGIN COMMENT ON ROLE {name} IS {mark};
 EXCEPTION WHEN undefined_object OR insufficient_privilege THEN NULL; END $strongroom$"""
 
 
@@ -292,7 +292,7 @@ PLUGIN: Final[DatabasePlugin] = PostgreSQL()
 
 def _append_mark(change: UserChange, mark: str) -> tuple[str, ...]:
     """Return the creation statements, followed by one that stores the mark as the role's comment."""
-    comment = _SET_MARK.format(name=quote_sql(change.username, '"'), mark=quote_sql(mark, "'"))
+    comment = _SET_OWNERSHIP_MARK.format(name=quote_sql(change.username, '"'), mark=quote_sql(mark, "'"))
     return *change.statements, _RESET, _SET_LOCAL_SETTINGS, comment
 
 

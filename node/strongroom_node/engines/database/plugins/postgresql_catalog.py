@@ -22,7 +22,7 @@ class CatalogUser:
     """Whether DROP OWNED would destroy something in this database, or the user owns a database or tablespace."""
     may_have_privileges: bool
     """Whether an ACL or policy names the user, or an object in another database depends on the user."""
-    is_inherited: bool
+    is_inherited_by_connection_user: bool
     """Whether the connection's user has this user's privileges."""
     can_be_signalled: bool
     is_connection_user: bool
@@ -48,14 +48,16 @@ FROM pg_roles r, LATERAL (
     FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = r.oid) dependents) d
 WHERE r.rolname = ANY($1::name[]) ORDER BY 2"""
 
-MEMBERSHIP_REVOCATIONS: Final = """SELECT format('REVOKE %I FROM %I%s CASCADE', pg_get_userbyid(roleid),
+MEMBERSHIP_REVOCATIONS_QUERY: Final = """SELECT format('REVOKE %I FROM %I%s CASCADE', pg_get_userbyid(roleid),
   pg_get_userbyid(member), CASE WHEN $2 THEN format(' GRANTED BY %I', pg_get_userbyid(grantor)) END)
 FROM pg_auth_members WHERE member = ANY($1::oid[])"""
 """Selects the statements that revoke the users' memberships. $2 is true if the server tracks them per grantor."""
 
-CONNECTED_USERS: Final = "SELECT DISTINCT usesysid FROM pg_stat_activity WHERE usesysid = ANY($1::oid[])"
+CONNECTED_USERS_QUERY: Final = "SELECT DISTINCT usesysid FROM pg_stat_activity WHERE usesysid = ANY($1::oid[])"
 
-USERS_IN_TRANSACTION: Final = f"{CONNECTED_USERS} AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'virtualxid')"  # noqa: S608
+USERS_IN_TRANSACTION_QUERY: Final = (
+    f"{CONNECTED_USERS_QUERY} AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'virtualxid')"  # noqa: S608
+)
 """Selects the users that have an open transaction, which always holds a `virtualxid` lock.
 
 Unlike the state of another user's session, locks are visible to all roles.

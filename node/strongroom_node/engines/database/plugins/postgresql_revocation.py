@@ -1,4 +1,4 @@
-"""Revoke PostgreSQL users, whatever they have created or are doing.
+"""Revoke PostgreSQL users, even if they own objects or have open sessions.
 
 The steps commit separately, so that a later failure restores no access:
 
@@ -7,7 +7,7 @@ The steps commit separately, so that a later failure restores no access:
 3. Drop the user. A user that owns objects is renamed instead, and remains their owner without privileges.
 
 Objects keep their owner because functions, views, rules and index expressions run with the owner's privileges. Even a
-shared role without privileges would give one revoked user's functions the tables of all the others.
+shared owner without privileges would let one revoked user's functions access the tables of all other revoked users.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from strongroom_node.engines.database.plugins.postgresql_catalog import CatalogU
 from strongroom_node.engines.database.statements import quote_sql
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, Unavailable
 
-SESSION_EXIT_SECONDS: Final = 2.0
+SESSION_EXIT_TIMEOUT_SECONDS: Final = 2.0
 """How long terminated sessions get to drop their temporary objects and exit."""
 POLL_INTERVAL_SECONDS: Final = 0.01
 LOCK_TIMEOUTS_MAX: Final = 2
@@ -74,7 +74,7 @@ class UserRevocation:
         return type(error)("; ".join(dict.fromkeys([*error.messages, *lockout_error.messages])))
 
     async def lock_out(self, *, terminate_all_sessions: bool = True) -> tuple[list[CatalogUser], RequestError | None]:
-        """Run steps 1 and 2 as far as possible. Return the users' state afterwards, and the first error."""
+        """Revoke access and terminate sessions (steps 1 and 2). Return the users' new state, and the first error."""
         before = await self._load_users()
         if any(user.is_connection_user for user in before):
             raise StatementRejected("the connection's own user cannot be revoked through that connection")
@@ -96,7 +96,9 @@ class UserRevocation:
         }
         # An open transaction keeps its cursors, and its prepared statements read new rows with the cached privileges.
         if other_oids := [user.oid for user in users if user.oid not in oids_to_terminate]:
-            oids_to_terminate |= {oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION, other_oids)}
+            oids_to_terminate |= {
+                oid for (oid,) in await self._session.query(catalog.USERS_IN_TRANSACTION_QUERY, other_oids)
+            }
         if oids_to_terminate:
             await self._terminate_sessions([user for user in users if user.oid in oids_to_terminate])
             users = await self._load_users()  # DROP OWNED would destroy what a session created just before it exited
@@ -106,14 +108,19 @@ class UserRevocation:
         return [CatalogUser(*row) for row in await self._session.query(catalog.USERS_QUERY, list(self._removals))]
 
     async def _revoke_access(self, users: Sequence[CatalogUser], *, as_grantor: bool) -> RequestError | None:
-        """Run step 1. REVOKE removes only the grants of the role that runs it, or of the owner for a superuser."""
+        """Disable the users' logins, and revoke their attributes, memberships and privileges (step 1).
+
+        REVOKE removes only the grants made by the role that runs it; for a superuser, those made by the object's owner.
+        """
         session, oids = self._session, [user.oid for user in users]
         statements = [f"ALTER ROLE {_quote_name(user)} NOLOGIN PASSWORD NULL" for user in users if user.can_log_in]
         statements += [
             f"ALTER ROLE {_quote_name(user)} {user.attribute_resets}" for user in users if user.attribute_resets
         ]
         if any(user.has_memberships for user in users):
-            rows = await session.query(catalog.MEMBERSHIP_REVOCATIONS, oids, session.version >= GRANT_OPTIONS_VERSION)
+            rows = await session.query(
+                catalog.MEMBERSHIP_REVOCATIONS_QUERY, oids, session.version >= GRANT_OPTIONS_VERSION
+            )
             statements += [statement for (statement,) in rows]
         if any(user.may_have_privileges for user in users):
             for statement, grantor in await session.query(catalog.build_privileges_query(session.version), oids):
@@ -149,7 +156,7 @@ class UserRevocation:
     async def _terminate_sessions(self, users: Sequence[CatalogUser]) -> bool:
         """Terminate the users' sessions and wait until they are gone. Return whether there were any."""
         loop = asyncio.get_running_loop()
-        deadline, had_sessions = loop.time() + SESSION_EXIT_SECONDS, False
+        deadline, had_sessions = loop.time() + SESSION_EXIT_TIMEOUT_SECONDS, False
         while users := await self._find_connected(users):
             if had_sessions and loop.time() > deadline:
                 raise Unavailable(f"a session of {users[0].name} was terminated and has not exited yet")
@@ -163,7 +170,7 @@ class UserRevocation:
         return had_sessions
 
     async def _find_connected(self, users: Sequence[CatalogUser]) -> list[CatalogUser]:
-        rows = await self._session.query(catalog.CONNECTED_USERS, [user.oid for user in users]) if users else []
+        rows = await self._session.query(catalog.CONNECTED_USERS_QUERY, [user.oid for user in users]) if users else []
         connected = {oid for (oid,) in rows}
         return [user for user in users if user.oid in connected]
 
@@ -171,29 +178,33 @@ class UserRevocation:
         first_error = None
         for user in users:
             terminate = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usesysid = {user.oid}"  # noqa: S608
-            # The rollback undoes the membership, but not the signal.
+            # The rollback undoes the membership that `_run_as` grants, but not the termination signal.
             error = await self._try_statements(
                 [terminate if user.can_be_signalled else _run_as(user, terminate)], "ROLLBACK"
             )
             first_error = first_error or error
         return first_error
 
-    # --- step 3
+    # --- dropping or renaming (step 3)
 
     def _plan_drop(self, user: CatalogUser) -> str:
         """Return the script that drops a user without objects. DROP OWNED removes default privileges and the like."""
         drop_role, drop_owned = f"DROP ROLE {_quote_name(user)}", f"DROP OWNED BY {_quote_name(user)}"
         if not user.has_dependents:
             return drop_role
-        return f"{drop_owned if user.is_inherited else _run_as(user, drop_owned)}; {drop_role}"
+        return f"{drop_owned if user.is_inherited_by_connection_user else _run_as(user, drop_owned)}; {drop_role}"
 
     async def _plan_owner_removal(self, user: CatalogUser) -> str:
         """Return the script that reassigns a user's objects, or else renames the user."""
         if new_owner := self._removals[user.name].reassign_to:
             rows = await self._session.query(catalog.NEW_OWNER_QUERY, new_owner)
-            is_administrator, is_inherited = rows[0] if rows else (False, True)  # the server reports a missing role
+            is_administrator, is_inherited_by_connection_user = (
+                rows[0] if rows else (False, True)
+            )  # the server reports a missing role
             if not is_administrator:
-                return self._plan_reassignment(user, quote_sql(new_owner, '"'), is_inherited=is_inherited)
+                return self._plan_reassignment(
+                    user, quote_sql(new_owner, '"'), is_inherited_by_connection_user=is_inherited_by_connection_user
+                )
             _log.warning(
                 "objects not reassigned: the new owner is an administrator", user=user.name, reassign_to=new_owner
             )
@@ -204,17 +215,17 @@ class UserRevocation:
         _log.warning("revoked user owns objects and is kept without privileges", user=user.name, new_name=new_name)
         return f"ALTER ROLE {_quote_name(user)} RENAME TO " + quote_sql(new_name, '"')
 
-    def _plan_reassignment(self, user: CatalogUser, new_owner: str, *, is_inherited: bool) -> str:
+    def _plan_reassignment(self, user: CatalogUser, new_owner: str, *, is_inherited_by_connection_user: bool) -> str:
         """Return the script that reassigns a user's objects and drops the user.
 
-        REASSIGN OWNED needs both owners' privileges, which a NOINHERIT administrator has only as the new owner.
+        REASSIGN OWNED needs both owners' privileges, so a NOINHERIT administrator must run it as the new owner.
         """
         name = _quote_name(user)
         option = " WITH INHERIT TRUE" if self._session.version >= GRANT_OPTIONS_VERSION else ""
-        if not is_inherited:
+        if not is_inherited_by_connection_user:
             setup_sql = f"GRANT {name} TO {new_owner}{option}; SET LOCAL ROLE {new_owner}; "
         else:
-            setup_sql = "" if user.is_inherited else f"GRANT {name} TO CURRENT_USER{option}; "
+            setup_sql = "" if user.is_inherited_by_connection_user else f"GRANT {name} TO CURRENT_USER{option}; "
         reassign_sql = f"REASSIGN OWNED BY {name} TO {new_owner}; DROP OWNED BY {name}"
         return f"{setup_sql}{reassign_sql}; RESET ROLE; DROP ROLE {name}"
 

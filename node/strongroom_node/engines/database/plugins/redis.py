@@ -34,7 +34,7 @@ _NO_ACL_FILE: Final = "not configured to use an ACL file"
 _SAVE_FAILED: Final = "ACL SAVE failed; see its log"
 _GLOB_CHARACTERS: Final = re.compile(r"[][*?\\]")
 
-NOT_PERSISTENT: Final = "Redis will restore the previous password when it restarts"
+NOT_PERSISTENT_WARNING: Final = "Redis will restore the previous password when it restarts"
 
 _log = structlog.get_logger("database")
 
@@ -77,7 +77,7 @@ class RedisSession:
         password_rules = ("resetpass", _build_password_rule(change.password)) if change.password else ()
         await self._execute("ACL", "SETUSER", change.username, *change.statements, *password_rules, change=change)
         reason = await self._save_users()
-        return f"{NOT_PERSISTENT}: {reason}" if reason else ""
+        return f"{NOT_PERSISTENT_WARNING}: {reason}" if reason else ""
 
     async def prepare_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- Redis stores no mark
         """Reject an existing name, because SETUSER would change that user and revocation would delete it."""
@@ -115,7 +115,7 @@ class RedisSession:
         except RedisError as error:
             if _NO_ACL_FILE in str(error):
                 return "its configuration has no aclfile"
-            if error.code == "NOPERM":  # how an operator declares a read-only file, such as a ConfigMap
+            if error.code == "NOPERM":  # operators deny ACL SAVE if the file is read-only, such as a ConfigMap
                 return "the connection's user is not authorized to run ACL SAVE"
             _log.warning("redis ACL file not saved", error=error.code)
             return _SAVE_FAILED

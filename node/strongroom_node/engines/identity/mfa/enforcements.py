@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, validate_name
 from strongroom_node.identity.mfa.records import Enforcement
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -29,8 +29,8 @@ async def read(engine: IdentityEngine, request: Request) -> Response | None:
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create an enforcement, or update the provided fields. Raise BadRequest for a target that does not exist."""
     name = validate_name(request.fields["name"])
-    lists = {field: tuple(request.get(field, [])) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
-    changes: dict[str, Any] = {field: value for field, value in lists.items() if request.has(field)}
+    lists_by_field = {field: tuple(request.get(field, [])) for field in ("mfa_method_ids", *_TARGET_FIELDS)}
+    changes: dict[str, Any] = {field: value for field, value in lists_by_field.items() if request.has(field)}
 
     def apply_fields(before: Enforcement) -> Enforcement:
         after = msgspec.structs.replace(before, name=name, **changes)
@@ -38,12 +38,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             raise BadRequest("missing method ids")
         if not any(getattr(after, field) for field in _TARGET_FIELDS):
             raise BadRequest(f"One of {', '.join(_TARGET_FIELDS)} must be specified")
-        _validate_targets(engine, lists)
+        _validate_targets(engine, lists_by_field)
         return after
 
     await engine.store.mfa.put_enforcement(name, apply_fields)
-    mounts = filter(None, map(engine.find_mount, lists["auth_method_accessors"]))
-    targets_token_auth = _TOKEN_AUTH_TYPE in lists["auth_method_types"] or any(
+    mounts = filter(None, map(engine.find_mount, lists_by_field["auth_method_accessors"]))
+    targets_token_auth = _TOKEN_AUTH_TYPE in lists_by_field["auth_method_types"] or any(
         mount.type == _TOKEN_AUTH_TYPE for mount in mounts
     )
     return Response(warnings=[_TOKEN_WARNING]) if targets_token_auth else None
@@ -73,7 +73,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     """List enforcement names, with the settings of each."""
     enforcements = [enforcement async for enforcement in pace(engine.store.mfa.iter_enforcements())]
     info = {
-        enforcement.name: encode_if_many(enforcement.describe(engine.system.namespace), len(enforcements))
+        enforcement.name: pre_encode_if_many_records(enforcement.describe(engine.system.namespace), len(enforcements))
         async for enforcement in pace(enforcements)
     }
     return listing(list(info), info)

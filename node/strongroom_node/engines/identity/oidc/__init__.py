@@ -39,6 +39,6 @@ async def run_periodic_cleanup(engine: IdentityEngine) -> float:
     """Delete expired grants. Return the time of the next grant expiry or key rotation, whichever is earlier."""
     await grants.delete_expired_grants(engine)
     view = engine.store.oidc
-    rotations = [int(first.partition("/")[0], 16) for first in view.walk(ROTATION_INDEX, limit=1)]
+    rotations = [int(entry.partition("/")[0], 16) for entry in view.walk(ROTATION_INDEX, limit=1)]
     expiries = [(int(minute.rstrip("/"), 16) + 1) * 60 for minute in view.list_page(grants.GRANTS, limit=1)]
     return min((*rotations, *expiries), default=math.inf)

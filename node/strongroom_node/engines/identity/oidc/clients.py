@@ -8,7 +8,7 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
@@ -73,7 +73,7 @@ async def list_clients(engine: IdentityEngine, request: Request) -> Response | N
     names = CLIENTS.names(engine.store.oidc, *request.page)
     named_clients = ((name, CLIENTS.get(engine.store.oidc, name)) async for name in pace(names))
     info = {
-        name: encode_if_many(_describe_client(client), len(names))
+        name: pre_encode_if_many_records(_describe_client(client), len(names))
         async for name, client in named_clients
         if client is not None
     }

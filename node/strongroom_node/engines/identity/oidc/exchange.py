@@ -182,7 +182,7 @@ def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Gra
 
 
 def _find_vault_grant(engine: IdentityEngine, token: str) -> Grant | None:
-    """Return the grant of an access token that was issued before a takeover, or None."""
+    """Return the grant of an access token that Vault issued before the migration (takeover), or None."""
     if (vault_grant := engine.find_vault_grant(token)) is None:
         return None
     provider, client_id, entity_id, scopes = vault_grant

@@ -25,7 +25,7 @@ _decode: Final = msgspec.msgpack.Decoder(tuple[int, Grant]).decode
 _SECRET_CHARACTERS: Final = 43  # 256 bits
 _TOKEN_PATTERN: Final = re.compile(r"([0-9a-f]{8})[A-Za-z0-9]{43}")
 _CLEANUP_MINUTES_MAX: Final = 1500
-"""Maximum one-minute prefixes that one cleanup deletes: over a day's worth, in case no node was active that long."""
+"""Maximum number of per-minute prefixes that one cleanup deletes: enough to catch up after a day of downtime."""
 
 
 def issue_grant(tx: Transaction, token_type: str, grant: Grant, expiry: int) -> str:

@@ -54,13 +54,13 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     name = request.fields["name"]
     await keyring.ensure_default_key(engine, name)
     before = KEYS.get(engine.store.oidc, name)
-    requested = _resolve_settings(request, before)
-    needs_pairs = before is None or before.algorithm != requested["algorithm"]
-    new_pairs = await keyring.generate_key_pairs(engine, requested["algorithm"], 2) if needs_pairs else []
+    settings_after_write = _resolve_settings(request, before)
+    needs_pairs = before is None or before.algorithm != settings_after_write["algorithm"]
+    new_pairs = await keyring.generate_key_pairs(engine, settings_after_write["algorithm"], 2) if needs_pairs else []
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
-        requested = _resolve_settings(request, before)
+        settings_after_write = _resolve_settings(request, before)
         if new_pairs:
             retired = (
                 ()
@@ -68,12 +68,12 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
                 else keyring.build_rotated_key(before, new_pairs[1], now, before.verification_ttl).retired
             )
             after = NamedKey(
-                signing_key=new_pairs[0], next_key=new_pairs[1], retired=retired, rotated_at=now, **requested
+                signing_key=new_pairs[0], next_key=new_pairs[1], retired=retired, rotated_at=now, **settings_after_write
             )
         elif before is None:
             raise BadRequest(f'key "{name}" was deleted concurrently')
         else:
-            after = msgspec.structs.replace(before, **requested)
+            after = msgspec.structs.replace(before, **settings_after_write)
         if after.algorithm != after.signing_key.public["alg"]:
             raise BadRequest(f'the algorithm of key "{name}" was changed concurrently')
         KEYS.put(tx, name, before, after)

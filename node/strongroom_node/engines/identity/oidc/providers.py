@@ -16,7 +16,7 @@ from strongroom_node.engines.identity.oidc.issuer import (
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.records import ANY, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
-from strongroom_node.sdk.concurrency.pacing import encode_if_many, pace
+from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path
@@ -85,7 +85,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     names = PROVIDERS.names(engine.store.oidc, *request.page)
     named_providers = ((name, find_provider(engine, name)) async for name in pace(names))
     key_info = {
-        name: encode_if_many(_describe_provider(engine, name, provider), len(names))
+        name: pre_encode_if_many_records(_describe_provider(engine, name, provider), len(names))
         async for name, provider in named_providers
         if provider is not None and (not client_id or provider.allows_client(client_id))
     }

@@ -96,7 +96,7 @@ def _check_assignment_change(tx: Transaction, name: str, _before: Assignment | N
         _require_unreferenced("assignment", name, "clients", referrers)
 
 
-def _update_client_index(tx: Transaction, name: str, before: OIDCClient | None, after: OIDCClient | None) -> None:
+def _check_and_index_client(tx: Transaction, name: str, before: OIDCClient | None, after: OIDCClient | None) -> None:
     """Update the client ID index. Raise BadRequest for an unknown assignment or key, or too long an ID token TTL."""
     if after is None:
         if before is not None:
@@ -138,7 +138,7 @@ ASSIGNMENTS: Final = Records(
     on_change=_check_assignment_change,
     **RECORD_OPTIONS,
 )
-CLIENTS: Final = Records("client/", OIDCClient, on_change=_update_client_index, **RECORD_OPTIONS)
+CLIENTS: Final = Records("client/", OIDCClient, on_change=_check_and_index_client, **RECORD_OPTIONS)
 PROVIDERS: Final = Records(
     "provider/",
     OIDCProvider,

@@ -51,7 +51,7 @@ def validate_template(template: str) -> tuple[str, ...]:
 
 
 def render_claims(template: str, identity: IdentityContext, now: int) -> dict[str, Any]:
-    """Render a template's claims for one caller. Raise BadRequest if it is invalid for every caller.
+    """Render a template's claims for one caller. Raise BadRequest if the template itself is invalid.
 
     Values are inserted as JSON, so that a name cannot close a string and inject another claim.
     """

@@ -40,43 +40,45 @@ CONTACTS_MAX: Final = 10
 CONTACT_CHARACTERS_MAX: Final = 254
 
 
-def _describe_account(call: ACMERequest, account: ACMEAccount, *, with_created_at: bool = False) -> dict[str, Any]:
-    return {"status": account.status, "contact": list(account.contact), "orders": f"{call.base_url}/orders"} | (
+def _describe_account(
+    acme_request: ACMERequest, account: ACMEAccount, *, with_created_at: bool = False
+) -> dict[str, Any]:
+    return {"status": account.status, "contact": list(account.contact), "orders": f"{acme_request.base_url}/orders"} | (
         {"createdAt": format_timestamp(account.created)} if with_created_at else {}
     )
 
 
-async def new_account(call: ACMERequest) -> Response:
+async def new_account(acme_request: ACMERequest) -> Response:
     """Create an account for a key, or return the key's existing account."""
-    thumbprint_key = build_thumbprint_index_key(call.key.thumbprint(), call.directory)
-    with call.engine.view.transaction() as tx:
+    thumbprint_key = build_thumbprint_index_key(acme_request.key.thumbprint(), acme_request.directory)
+    with acme_request.engine.view.transaction() as tx:
         existing_id = tx.get(thumbprint_key)
-        if existing_id is None and call.data.get("onlyReturnExisting") is True:
+        if existing_id is None and acme_request.data.get("onlyReturnExisting") is True:
             raise ACMEProblem("accountDoesNotExist", "no account exists for this key")
         account_id = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
-        account = _create_account(tx, call, account_id) if existing_id is None else ACCOUNTS.get(tx, account_id)
+        account = _create_account(tx, acme_request, account_id) if existing_id is None else ACCOUNTS.get(tx, account_id)
         if account is None or account.status != "valid":
             raise ACMEProblem("unauthorized", "the account of this key is deactivated or revoked")
-        check_eab_policy(call.config, account)
-        mark_nonce_used(tx, call)
+        check_eab_policy(acme_request.config, account)
+        mark_nonce_used(tx, acme_request)
         tx.put(thumbprint_key, account_id.encode())
     await tx.commit()
     return build_json_response(
-        call,
-        _describe_account(call, account, with_created_at=True),
+        acme_request,
+        _describe_account(acme_request, account, with_created_at=True),
         201 if existing_id is None else 200,
-        f"{call.base_url}/account/{account_id}",
+        f"{acme_request.base_url}/account/{account_id}",
     )
 
 
-def _create_account(tx: Transaction, call: ACMERequest, account_id: str) -> ACMEAccount:
+def _create_account(tx: Transaction, acme_request: ACMERequest, account_id: str) -> ACMEAccount:
     account = ACMEAccount(
-        key=encode_jwk(call.key),
-        thumbprint=call.key.thumbprint(),
-        directory=call.directory,
-        created=call.engine.now(),
-        contact=_parse_contacts(call.data),
-        binding=_verify_and_consume_eab(tx, call, call.data.get("externalAccountBinding")),
+        key=encode_jwk(acme_request.key),
+        thumbprint=acme_request.key.thumbprint(),
+        directory=acme_request.directory,
+        created=acme_request.engine.now(),
+        contact=_parse_contacts(acme_request.data),
+        binding=_verify_and_consume_eab(tx, acme_request, acme_request.data.get("externalAccountBinding")),
     )
     ACCOUNTS.put(tx, account_id, None, account)
     if not account.binding:
@@ -105,70 +107,70 @@ def _parse_contacts(data: dict[str, Any]) -> tuple[str, ...]:
     return tuple(raw_contacts)
 
 
-def _verify_and_consume_eab(tx: Transaction, call: ACMERequest, document: Any) -> str:
+def _verify_and_consume_eab(tx: Transaction, acme_request: ACMERequest, document: Any) -> str:
     """Verify and consume a new account's EAB. Return its ID, or "" if none was sent and none is required."""
     if document is None:
-        if call.config.eab_policy != "not-required":
+        if acme_request.config.eab_policy != "not-required":
             raise ACMEProblem("externalAccountRequired", "this server requires an external account binding")
         return ""
     eab_id = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
     binding = BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
-    if binding is None or binding.directory != call.directory:
+    if binding is None or binding.directory != acme_request.directory:
         raise ACMEProblem("unauthorized", "external account binding not found for this directory")
-    verify_eab(document, binding.secret, call.key, f"{call.base_url}/new-account")
+    verify_eab(document, binding.secret, acme_request.key, f"{acme_request.base_url}/new-account")
     BINDINGS.put(tx, str(eab_id), binding, None)
     return str(eab_id)
 
 
-def _update_account(tx: Transaction, call: ACMERequest, **changes: Any) -> ACMEAccount:
+def _update_account(tx: Transaction, acme_request: ACMERequest, **changes: Any) -> ACMEAccount:
     """Update the caller's account. Raise ACMEProblem if it has changed since the request was authenticated."""
-    if call.account is None or ACCOUNTS.get(tx, call.account_id) != call.account:
+    if acme_request.account is None or ACCOUNTS.get(tx, acme_request.account_id) != acme_request.account:
         raise ACMEProblem("malformed", "the account was modified concurrently")
-    account = msgspec.structs.replace(call.account, **changes)
-    ACCOUNTS.put(tx, call.account_id, call.account, account)
+    account = msgspec.structs.replace(acme_request.account, **changes)
+    ACCOUNTS.put(tx, acme_request.account_id, acme_request.account, account)
     return account
 
 
-async def read_or_update_account(call: ACMERequest) -> Response:
+async def read_or_update_account(acme_request: ACMERequest) -> Response:
     """Return an account, update its contacts, or permanently deactivate it."""
-    if call.account is None or call.request.fields["kid"] != call.account_id:
+    if acme_request.account is None or acme_request.request.fields["kid"] != acme_request.account_id:
         raise ACMEProblem("unauthorized", "the URL belongs to another account")
-    changes: dict[str, Any] = {"contact": _parse_contacts(call.data)} if "contact" in call.data else {}
-    if "status" in call.data:
-        if call.data["status"] != "deactivated":
+    changes: dict[str, Any] = {"contact": _parse_contacts(acme_request.data)} if "contact" in acme_request.data else {}
+    if "status" in acme_request.data:
+        if acme_request.data["status"] != "deactivated":
             raise ACMEProblem("malformed", "status can only be set to deactivated")
         changes["status"] = "deactivated"
-    account = call.account
+    account = acme_request.account
     if changes:
-        with call.engine.view.transaction() as tx:
-            account = _update_account(tx, call, **changes)
+        with acme_request.engine.view.transaction() as tx:
+            account = _update_account(tx, acme_request, **changes)
         await tx.commit()
-    return build_json_response(call, _describe_account(call, account))
+    return build_json_response(acme_request, _describe_account(acme_request, account))
 
 
-async def roll_over_key(call: ACMERequest) -> Response:
+async def roll_over_key(acme_request: ACMERequest) -> Response:
     """Roll over an account's key (RFC 8555, section 7.3.5). The new key signs the inner JWS."""
-    inner_jws = parse_jws(call.data)
+    inner_jws = parse_jws(acme_request.data)
     key, data = parse_jwk(inner_jws.header.get("jwk")), inner_jws.decode_payload()
     verify_signature(inner_jws, key)
-    account_url = f"{call.base_url}/account/{call.account_id}"
+    account_url = f"{acme_request.base_url}/account/{acme_request.account_id}"
     if (
-        call.account is None
+        acme_request.account is None
         or data.get("account") != account_url
-        or inner_jws.header.get("url") != f"{call.base_url}/key-change"
+        or inner_jws.header.get("url") != f"{acme_request.base_url}/key-change"
     ):
         raise ACMEProblem("malformed", "the account or url in the inner JWS does not match the request")
-    if parse_jwk(data.get("oldKey")).thumbprint() != call.account.thumbprint:
+    if parse_jwk(data.get("oldKey")).thumbprint() != acme_request.account.thumbprint:
         raise ACMEProblem("malformed", "oldKey is not the account's key")
     thumbprint = key.thumbprint()
-    with call.engine.view.transaction() as tx:
-        if tx.get(build_thumbprint_index_key(thumbprint, call.directory)) is not None:
+    with acme_request.engine.view.transaction() as tx:
+        if tx.get(build_thumbprint_index_key(thumbprint, acme_request.directory)) is not None:
             raise ACMEProblem("malformed", "the new key already belongs to an account")
-        account = _update_account(tx, call, key=encode_jwk(key), thumbprint=thumbprint)
-        tx.delete(build_thumbprint_index_key(call.account.thumbprint, call.directory))
-        tx.put(build_thumbprint_index_key(thumbprint, call.directory), call.account_id.encode())
+        account = _update_account(tx, acme_request, key=encode_jwk(key), thumbprint=thumbprint)
+        tx.delete(build_thumbprint_index_key(acme_request.account.thumbprint, acme_request.directory))
+        tx.put(build_thumbprint_index_key(thumbprint, acme_request.directory), acme_request.account_id.encode())
     await tx.commit()
-    return build_json_response(call, _describe_account(call, account))
+    return build_json_response(acme_request, _describe_account(acme_request, account))
 
 
 # --- external account bindings, managed by operators

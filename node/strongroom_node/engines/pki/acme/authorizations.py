@@ -19,27 +19,27 @@ def list_challenge_types(authorization: Authorization) -> tuple[str, ...]:
     return ("http-01",) if authorization.identifier.type == "ip" else ("http-01", "dns-01", "tls-alpn-01")
 
 
-def _load_authorization(call: ACMERequest) -> tuple[str, Authorization]:
-    authorization_id = call.request.fields["auth_id"]
+def _load_authorization(acme_request: ACMERequest) -> tuple[str, Authorization]:
+    authorization_id = acme_request.request.fields["auth_id"]
     authorization = (
-        AUTHORIZATIONS.get(call.engine.view, authorization_id)
+        AUTHORIZATIONS.get(acme_request.engine.view, authorization_id)
         if authorization_id.isalnum() and authorization_id.isascii()
         else None
     )
-    if authorization is None or authorization.account != call.account_id:
+    if authorization is None or authorization.account != acme_request.account_id:
         raise ACMEProblem("notFound", "the account has no such authorization")
-    if authorization.expires <= call.engine.now() and authorization.status == "pending":
+    if authorization.expires <= acme_request.engine.now() and authorization.status == "pending":
         return authorization_id, msgspec.structs.replace(authorization, status="expired")
     return authorization_id, authorization
 
 
 def _describe_challenge(
-    call: ACMERequest, authorization_id: str, authorization: Authorization, challenge_type: str
+    acme_request: ACMERequest, authorization_id: str, authorization: Authorization, challenge_type: str
 ) -> dict[str, Any]:
     was_attempted = authorization.attempted_challenge == challenge_type
     document: dict[str, Any] = {
         "type": challenge_type,
-        "url": f"{call.base_url}/challenge/{authorization_id}/{challenge_type}",
+        "url": f"{acme_request.base_url}/challenge/{authorization_id}/{challenge_type}",
         "status": authorization.status if was_attempted else "pending",
         "token": authorization.token,
     }
@@ -50,22 +50,22 @@ def _describe_challenge(
     return document
 
 
-async def read_or_deactivate_authorization(call: ACMERequest) -> Response:
+async def read_or_deactivate_authorization(acme_request: ACMERequest) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
-    authorization_id, authorization = _load_authorization(call)
-    if call.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
-        authorization = await _update_authorization(call, authorization_id, authorization, status="deactivated")
+    authorization_id, authorization = _load_authorization(acme_request)
+    if acme_request.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
+        authorization = await _update_authorization(acme_request, authorization_id, authorization, status="deactivated")
     challenge_types = (
         (authorization.attempted_challenge,) if authorization.status == "valid" else list_challenge_types(authorization)
     )
     return build_json_response(
-        call,
+        acme_request,
         {
             "status": authorization.status,
             "expires": format_timestamp(authorization.expires),
             "identifier": {"type": authorization.identifier.type, "value": authorization.identifier.value},
             "challenges": [
-                _describe_challenge(call, authorization_id, authorization, challenge_type)
+                _describe_challenge(acme_request, authorization_id, authorization, challenge_type)
                 for challenge_type in challenge_types
             ],
             **({"wildcard": True} if authorization.is_wildcard else {}),
@@ -74,10 +74,10 @@ async def read_or_deactivate_authorization(call: ACMERequest) -> Response:
 
 
 async def _update_authorization(
-    call: ACMERequest, authorization_id: str, before: Authorization, **changes: Any
+    acme_request: ACMERequest, authorization_id: str, before: Authorization, **changes: Any
 ) -> Authorization:
     after = msgspec.structs.replace(before, **changes)
-    with call.engine.view.transaction() as tx:
+    with acme_request.engine.view.transaction() as tx:
         if AUTHORIZATIONS.get(tx, authorization_id) != before:
             raise ACMEProblem("malformed", "the authorization was modified concurrently")
         AUTHORIZATIONS.put(tx, authorization_id, before, after)
@@ -85,27 +85,36 @@ async def _update_authorization(
     return after
 
 
-async def handle_challenge(call: ACMERequest) -> Response:
+async def handle_challenge(acme_request: ACMERequest) -> Response:
     """Validate a challenge that the client reports as ready, and respond with the result.
 
     If the node stops first, the challenge stays pending, and the client's next request retries the validation.
     """
-    (authorization_id, authorization), challenge_type = _load_authorization(call), call.request.fields["challenge_type"]
+    (authorization_id, authorization), challenge_type = (
+        _load_authorization(acme_request),
+        acme_request.request.fields["challenge_type"],
+    )
     if challenge_type not in list_challenge_types(authorization):
         raise ACMEProblem("notFound", "the authorization has no such challenge")
     if authorization.status == "pending":
-        proof = ChallengeProof(authorization.token, f"{authorization.token}.{call.key.thumbprint()}")
+        proof = ChallengeProof(authorization.token, f"{authorization.token}.{acme_request.key.thumbprint()}")
         changes: dict[str, Any] = {"status": "valid", "attempted_challenge": challenge_type}
         try:
             await validate_challenge(
-                challenge_type, authorization.identifier, proof, call.config, call.request.remote_address
+                challenge_type,
+                authorization.identifier,
+                proof,
+                acme_request.config,
+                acme_request.request.remote_address,
             )
-            changes["validated"] = call.engine.now()
+            changes["validated"] = acme_request.engine.now()
         except ACMEProblem as problem:
             if problem.kind == "rateLimited":
                 raise
             changes |= {"status": "invalid", "error": problem.to_document()}
-        authorization = await _update_authorization(call, authorization_id, authorization, **changes)
-    response = build_json_response(call, _describe_challenge(call, authorization_id, authorization, challenge_type))
-    response.headers["Link"] += f', <{call.base_url}/authorization/{authorization_id}>;rel="up"'
+        authorization = await _update_authorization(acme_request, authorization_id, authorization, **changes)
+    response = build_json_response(
+        acme_request, _describe_challenge(acme_request, authorization_id, authorization, challenge_type)
+    )
+    response.headers["Link"] += f', <{acme_request.base_url}/authorization/{authorization_id}>;rel="up"'
     return response

@@ -34,7 +34,7 @@ BODY_BYTES_MAX: Final = 512
 _HEADER_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
-"""Maximum concurrent validations of a namespace, in total and per client address. A validated host may hang."""
+"""Maximum concurrent validations of a namespace, in total and per client address. The target host may hang."""
 
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443
@@ -241,13 +241,13 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
         writer.write(b"User-Agent: Strongroom-ACME\r\nAccept: */*\r\n\r\n")
         response = _HTTPResponse()
         parser = httptools.HttpResponseParser(response)
-        size = 0
+        bytes_read = 0
         try:
-            while not response.is_complete and size < _HEADER_BYTES_MAX and len(response.body) < BODY_BYTES_MAX:
+            while not response.is_complete and bytes_read < _HEADER_BYTES_MAX and len(response.body) < BODY_BYTES_MAX:
                 chunk = await reader.read(4096)
                 if not chunk:
                     break
-                size += len(chunk)
+                bytes_read += len(chunk)
                 parser.feed_data(chunk)
             return parser.get_status_code(), response
         except httptools.HttpParserError:

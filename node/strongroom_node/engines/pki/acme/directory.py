@@ -11,7 +11,7 @@ from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLIC
 from strongroom_node.engines.pki.acme.service import (
     NONCE_KEY_BYTES,
     NONCE_KEY_PATH,
-    VERBATIM,
+    SIGN_VERBATIM_POLICY,
     build_directory_url,
     get_directory_path,
     new_nonce,
@@ -41,7 +41,7 @@ _RESOLVER_ADDRESS: Final = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|[0-9.]+):\d{1,5}")
 async def read_directory(engine: PKIEngine, request: Request) -> Response | None:
     """Return the directory object, which lists the URLs of the ACME resources."""
     base_url = build_directory_url(engine, get_directory_path(request))
-    names = {
+    resource_paths = {
         "newNonce": "new-nonce",
         "newAccount": "new-account",
         "newOrder": "new-order",
@@ -49,9 +49,9 @@ async def read_directory(engine: PKIEngine, request: Request) -> Response | None
         "keyChange": "key-change",
         "renewalInfo": "renewal-info",
     }
-    needs_binding = load_acme_config(engine).eab_policy != "not-required"
-    document: dict[str, Any] = {name: f"{base_url}/{path}" for name, path in names.items()}
-    document["meta"] = {"externalAccountRequired": needs_binding}
+    requires_eab = load_acme_config(engine).eab_policy != "not-required"
+    document: dict[str, Any] = {name: f"{base_url}/{path}" for name, path in resource_paths.items()}
+    document["meta"] = {"externalAccountRequired": requires_eab}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(document)))
 
 
@@ -120,7 +120,7 @@ def validate_config(engine: PKIEngine, config: Config) -> Config:
         valid_policies = ", ".join(f"'{policy}'" for policy in EAB_POLICIES)
         raise BadRequest(f"invalid eab policy name provided, valid values are {valid_policies}")
     policy, role = config.default_directory_policy, config.default_directory_policy.removeprefix("role:")
-    if policy not in {VERBATIM, "forbid"} and not policy.startswith("role:"):
+    if policy not in {SIGN_VERBATIM_POLICY, "forbid"} and not policy.startswith("role:"):
         raise BadRequest("default_directory_policy must be sign-verbatim, forbid or role:<name>")
     if policy.startswith("role:") and ROLES.get(engine.view, role) is None:
         raise BadRequest(f"default directory policy role {role} is not a valid ACME role: role does not exist")
@@ -179,7 +179,7 @@ _CERTIFICATE_FIELDS: Final = {"certificate": Text("The certificate's identifier,
 
 
 def _build_paths() -> Iterator[Path]:
-    role, issuer = (
+    role_fields, issuer_fields = (
         {"role": Text("Name of the role.", values_from="roles")},
         {"issuer_ref": Text("ID or name of the issuer.", values_from="issuers", label="Issuer")},
     )
@@ -199,9 +199,9 @@ def _build_paths() -> Iterator[Path]:
     handlers |= {pattern: require_jws(acme_handler) for pattern, acme_handler in acme_handlers.items()}
     for prefix, fields in (
         ("acme/", {}),
-        ("roles/{role}/acme/", role),
-        ("issuer/{issuer_ref}/acme/", issuer),
-        ("issuer/{issuer_ref}/roles/{role}/acme/", {**issuer, **role}),
+        ("roles/{role}/acme/", role_fields),
+        ("issuer/{issuer_ref}/acme/", issuer_fields),
+        ("issuer/{issuer_ref}/roles/{role}/acme/", {**issuer_fields, **role_fields}),
     ):
         unauthenticated_options: dict[str, Any] = {"fields": fields, "unauthenticated": True}
         yield Path(

@@ -11,7 +11,7 @@ from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS, select
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     AUTHORIZATIONS,
-    OPEN_ORDERS,
+    OPEN_ORDER_INDEX,
     ORDERS,
     UNUSED_ACCOUNT_TTL_SECONDS,
     Authorization,
@@ -29,9 +29,9 @@ from strongroom_node.engines.pki.acme.service import (
     resolve_directory_role,
 )
 from strongroom_node.engines.pki.cert_request import extract_csr_sans, load_csr
-from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.formats import format_chain
-from strongroom_node.engines.pki.issuance import evaluate_role, resolve_signing_issuer, sign_certificate
+from strongroom_node.engines.pki.issuance import evaluate_against_role, resolve_signing_issuer, sign_certificate
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import CertificateRequest
 from strongroom_node.engines.pki.x509.csr import CSR
@@ -64,14 +64,14 @@ REQUESTER_PREFIX: Final = "acme:"
 """Prefix of the account ID in the `requester` field of a stored certificate."""
 
 
-async def new_order(call: ACMERequest) -> Response:
+async def new_order(acme_request: ACMERequest) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
-    identifiers = _parse_identifiers(call.data)
-    validity = [str(call.data.get(field) or "") for field in ("notBefore", "notAfter")]
-    await _evaluate_order(call, identifiers, ValidityRequest(0, *validity), CertificateRequest())
-    expires = call.engine.now() + ORDER_TTL_SECONDS
+    identifiers = _parse_identifiers(acme_request.data)
+    validity = [str(acme_request.data.get(field) or "") for field in ("notBefore", "notAfter")]
+    await _evaluate_order(acme_request, identifiers, ValidityRequest(0, *validity), CertificateRequest())
+    expires = acme_request.engine.now() + ORDER_TTL_SECONDS
     authorization_ids = [random_base62(ID_CHARACTERS) for _ in identifiers]
-    quota = "" if call.account is None else select_order_quota(call.account)
+    quota = "" if acme_request.account is None else select_order_quota(acme_request.account)
     order = Order(
         identifiers=identifiers,
         authorizations=tuple(authorization_ids),
@@ -81,20 +81,20 @@ async def new_order(call: ACMERequest) -> Response:
         quota=quota,
     )
     order_id = random_base62(ID_CHARACTERS)
-    with call.engine.view.transaction() as tx:
-        if len(tx.list_page(f"{OPEN_ORDERS}{call.account_id}/", limit=OPEN_ORDERS_MAX)) == OPEN_ORDERS_MAX:
+    with acme_request.engine.view.transaction() as tx:
+        if len(tx.list_page(f"{OPEN_ORDER_INDEX}{acme_request.account_id}/", limit=OPEN_ORDERS_MAX)) == OPEN_ORDERS_MAX:
             raise ACMEProblem(
                 "rateLimited",
                 f"the account already has {OPEN_ORDERS_MAX} open orders; finalize them or wait until they expire",
             )
         if quota:
-            QUOTAS[quota].acquire(tx, len(authorization_ids), expires, call.engine.now())
-        ORDERS.put(tx, f"{call.account_id}/{order_id}", None, order)
-        schedule_deletion(tx, f"order/{call.account_id}/{order_id}", expires)
-        track_open_order(tx, f"{call.account_id}/{order_id}", expires)
+            QUOTAS[quota].acquire(tx, len(authorization_ids), expires, acme_request.engine.now())
+        ORDERS.put(tx, f"{acme_request.account_id}/{order_id}", None, order)
+        schedule_deletion(tx, f"order/{acme_request.account_id}/{order_id}", expires)
+        track_open_order(tx, f"{acme_request.account_id}/{order_id}", expires)
         for authorization_id, identifier in zip(authorization_ids, identifiers, strict=True):
             authorization = Authorization(
-                account=call.account_id,
+                account=acme_request.account_id,
                 identifier=Identifier(identifier.type, identifier.value.removeprefix("*.")),
                 token=encode_base64url(random_bytes(32)),
                 expires=expires,
@@ -103,7 +103,9 @@ async def new_order(call: ACMERequest) -> Response:
             AUTHORIZATIONS.put(tx, authorization_id, None, authorization)
             schedule_deletion(tx, f"authorization/{authorization_id}", expires)
     await tx.commit()
-    return build_json_response(call, _describe_order(call, order_id, order), 201, f"{call.base_url}/order/{order_id}")
+    return build_json_response(
+        acme_request, _describe_order(acme_request, order_id, order), 201, f"{acme_request.base_url}/order/{order_id}"
+    )
 
 
 def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
@@ -129,14 +131,14 @@ def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
 
 
 async def _evaluate_order(
-    call: ACMERequest,
+    acme_request: ACMERequest,
     identifiers: tuple[Identifier, ...],
     validity: ValidityRequest,
     cert_request: CertificateRequest,
     problem_type: str = "rejectedIdentifier",
 ) -> ApprovedRequest:
     """Check an order against the directory's role. Raises an ACMEProblem of the type `problem_type`."""
-    _, role, issuer = resolve_directory_role(call.request, call.engine, call.config)
+    _, role, issuer_ref = resolve_directory_role(acme_request.request, acme_request.engine, acme_request.config)
     names = tuple(identifier.value for identifier in identifiers if identifier.type == "dns")
     addresses = tuple(identifier.value for identifier in identifiers if identifier.type == "ip")
     cert_request = CertificateRequest(
@@ -147,23 +149,27 @@ async def _evaluate_order(
         validity=validity,
         source="CSR",
     )
-    limits = call.engine.get_validity_limits(call.engine.get_issuer(call.engine.find_issuer(issuer)))
-    role = _restrict_role_validity(role, validity, limits.ttl_default, call)
+    limits = acme_request.engine.get_validity_limits(
+        acme_request.engine.get_issuer(acme_request.engine.find_issuer(issuer_ref))
+    )
+    role = _restrict_role_validity(role, validity, limits.ttl_default, acme_request)
     if limits.leaf_not_after_behavior == "err":
         # ACME clients cannot request a shorter TTL.
         limits = msgspec.structs.replace(limits, leaf_not_after_behavior="truncate")
-    decision = await evaluate_role(call.engine, role, cert_request, "", limits, call.engine.now())
+    decision = await evaluate_against_role(
+        acme_request.engine, role, cert_request, "", limits, acme_request.engine.now()
+    )
     if not isinstance(decision, ApprovedRequest):
         raise ACMEProblem(problem_type, f"{decision[0].text} ({decision[0].rule})")
     return decision
 
 
-def _restrict_role_validity(role: Role, validity: ValidityRequest, default_ttl: int, call: ACMERequest) -> Role:
+def _restrict_role_validity(role: Role, validity: ValidityRequest, default_ttl: int, acme_request: ACMERequest) -> Role:
     """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdate up to a day."""
     changes: dict[str, Any] = {}
-    now = call.engine.now()
+    now = acme_request.engine.now()
     if role.not_after:
-        changes["not_after"] = _choose_earlier_time(role.not_after, now + call.config.effective_max_ttl)
+        changes["not_after"] = _choose_earlier_time(role.not_after, now + acme_request.config.effective_max_ttl)
     elif validity.not_after and role.not_after_bound == "permit":
         changes["not_after_bound"] = "ttl-limited"
     elif validity.not_after and role.not_after_bound not in NOT_AFTER_BOUNDS:
@@ -175,25 +181,25 @@ def _restrict_role_validity(role: Role, validity: ValidityRequest, default_ttl: 
     return msgspec.structs.replace(role, **changes)
 
 
-def _choose_earlier_time(timestamp: str, other: int) -> str:
+def _choose_earlier_time(timestamp: str, unix_time: int) -> str:
     """Return the earlier of a role's RFC 3339 timestamp and a Unix time, in RFC 3339."""
-    return format_timestamp(min(parse_timestamp(timestamp, "not_after"), other))
+    return format_timestamp(min(parse_timestamp(timestamp, "not_after"), unix_time))
 
 
-def _describe_order(call: ACMERequest, order_id: str, order: Order) -> dict[str, Any]:
+def _describe_order(acme_request: ACMERequest, order_id: str, order: Order) -> dict[str, Any]:
     document: dict[str, Any] = {
-        "status": compute_status(call.engine, order),
+        "status": compute_status(acme_request.engine, order),
         "expires": format_timestamp(order.expires),
         "identifiers": [{"type": identifier.type, "value": identifier.value} for identifier in order.identifiers],
         "authorizations": [
-            f"{call.base_url}/authorization/{authorization_id}" for authorization_id in order.authorizations
+            f"{acme_request.base_url}/authorization/{authorization_id}" for authorization_id in order.authorizations
         ],
-        "finalize": f"{call.base_url}/order/{order_id}/finalize",
+        "finalize": f"{acme_request.base_url}/order/{order_id}/finalize",
     }
     times = {"notBefore": order.not_before, "notAfter": order.not_after}
     document |= {field: text for field, text in times.items() if text}
     if order.serial:
-        document["certificate"] = f"{call.base_url}/order/{order_id}/cert"
+        document["certificate"] = f"{acme_request.base_url}/order/{order_id}/cert"
     return document
 
 
@@ -212,10 +218,10 @@ def _compute_status(store: StorageView | Transaction, order: Order, now: int) ->
     return "ready" if statuses == {"valid"} else "pending"
 
 
-def _load_order(call: ACMERequest) -> tuple[str, Order]:
-    order_id = call.request.fields["order_id"]
+def _load_order(acme_request: ACMERequest) -> tuple[str, Order]:
+    order_id = acme_request.request.fields["order_id"]
     order = (
-        ORDERS.get(call.engine.view, f"{call.account_id}/{order_id}")
+        ORDERS.get(acme_request.engine.view, f"{acme_request.account_id}/{order_id}")
         if order_id.isalnum() and order_id.isascii()
         else None
     )
@@ -224,34 +230,36 @@ def _load_order(call: ACMERequest) -> tuple[str, Order]:
     return order_id, order
 
 
-async def read_order(call: ACMERequest) -> Response:
+async def read_order(acme_request: ACMERequest) -> Response:
     """Return an order with its current status."""
-    return build_json_response(call, _describe_order(call, *_load_order(call)))
+    return build_json_response(acme_request, _describe_order(acme_request, *_load_order(acme_request)))
 
 
-async def list_orders(call: ACMERequest) -> Response:
+async def list_orders(acme_request: ACMERequest) -> Response:
     """List the URLs of the account's orders."""
-    order_ids = call.engine.view.list_page(f"{ORDERS.prefix}{call.account_id}/", limit=OPEN_ORDERS_MAX)
-    return build_json_response(call, {"orders": [f"{call.base_url}/order/{order_id}" for order_id in order_ids]})
+    order_ids = acme_request.engine.view.list_page(f"{ORDERS.prefix}{acme_request.account_id}/", limit=OPEN_ORDERS_MAX)
+    return build_json_response(
+        acme_request, {"orders": [f"{acme_request.base_url}/order/{order_id}" for order_id in order_ids]}
+    )
 
 
-async def finalize_order(call: ACMERequest) -> Response:
+async def finalize_order(acme_request: ACMERequest) -> Response:
     """Issue the certificate for an order whose authorizations are all valid."""
-    order_id, order = _load_order(call)
-    if compute_status(call.engine, order) != "ready":
-        raise ACMEProblem("orderNotReady", f"the order is {compute_status(call.engine, order)}, not ready")
+    order_id, order = _load_order(acme_request)
+    if compute_status(acme_request.engine, order) != "ready":
+        raise ACMEProblem("orderNotReady", f"the order is {compute_status(acme_request.engine, order)}, not ready")
     validity = ValidityRequest(0, order.not_before, order.not_after)
     # The role may have changed since the order was created. Any later rejection is due to the CSR.
-    await _evaluate_order(call, order.identifiers, validity, CertificateRequest())
-    csr = await _parse_order_csr(call, order)
+    await _evaluate_order(acme_request, order.identifiers, validity, CertificateRequest())
+    csr = await _parse_order_csr(acme_request, order)
     cert_request = CertificateRequest(common_name=csr.subject.get(NameOID.COMMON_NAME), key=csr.key_spec)
-    approved = await _evaluate_order(call, order.identifiers, validity, cert_request, "badCSR")
-    role_name, role, reference = resolve_directory_role(call.request, call.engine, call.config)
-    signing_issuer = resolve_signing_issuer(call.engine, reference)
-    role_and_requester = role_name, f"{REQUESTER_PREFIX}{call.account_id}"
+    approved = await _evaluate_order(acme_request, order.identifiers, validity, cert_request, "badCSR")
+    role_name, role, issuer_ref = resolve_directory_role(acme_request.request, acme_request.engine, acme_request.config)
+    signing_issuer = resolve_signing_issuer(acme_request.engine, issuer_ref)
+    role_and_requester = role_name, f"{REQUESTER_PREFIX}{acme_request.account_id}"
     signing_key = signing_issuer.signer.key
     try:
-        issued, store = await call.engine.run_steps(
+        issued, store_certificate = await acme_request.engine.run_steps(
             signing_key, sign_certificate(signing_issuer, role, approved, csr.key, role_and_requester)
         )
     except RequestError as error:
@@ -262,41 +270,45 @@ async def finalize_order(call: ACMERequest) -> Response:
             "serverInternal", f"the external key {signing_key.reference} failed to sign the certificate"
         ) from error
     finalized_order = msgspec.structs.replace(order, serial=format_serial_key(issued.serial))
-    order_key = f"{call.account_id}/{order_id}"
-    with call.engine.view.transaction() as tx:
-        account = ACCOUNTS.get(tx, call.account_id)
-        if ORDERS.get(tx, order_key) != order or account is None or store is None:
+    order_key = f"{acme_request.account_id}/{order_id}"
+    with acme_request.engine.view.transaction() as tx:
+        account = ACCOUNTS.get(tx, acme_request.account_id)
+        if ORDERS.get(tx, order_key) != order or account is None or store_certificate is None:
             raise ACMEProblem("orderNotReady", "the order was finalized by another request")
         if account.status != "valid":
             raise ACMEProblem("unauthorized", f"the account is {account.status}")
-        if _compute_status(tx, order, call.engine.now()) != "ready":
+        if _compute_status(tx, order, acme_request.engine.now()) != "ready":
             raise ACMEProblem("orderNotReady", "the order expired, or an authorization was deactivated")
-        store(tx)
+        store_certificate(tx)
         ORDERS.put(tx, order_key, order, finalized_order)
         untrack_open_order(tx, order_key, order.expires)
         cancel_deletion(tx, f"order/{order_key}", order.expires)
         schedule_deletion(tx, f"order/{order_key}", order.expires + ORDER_RETENTION_SECONDS)
-        cancel_deletion(tx, f"account/{call.account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
+        cancel_deletion(tx, f"account/{acme_request.account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         if order.quota:
             QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
         if not account.binding and not account.last_not_after:
             QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         last_not_after = max(account.last_not_after, issued.not_after)
-        ACCOUNTS.put(tx, call.account_id, account, msgspec.structs.replace(account, last_not_after=last_not_after))
+        ACCOUNTS.put(
+            tx, acme_request.account_id, account, msgspec.structs.replace(account, last_not_after=last_not_after)
+        )
     await tx.commit()
     return build_json_response(
-        call, _describe_order(call, order_id, finalized_order), location=f"{call.base_url}/order/{order_id}"
+        acme_request,
+        _describe_order(acme_request, order_id, finalized_order),
+        location=f"{acme_request.base_url}/order/{order_id}",
     )
 
 
-async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
+async def _parse_order_csr(acme_request: ACMERequest, order: Order) -> CSR:
     """Parse the CSR, which must contain exactly the order's identifiers. Raises ACMEProblem."""
     try:
-        text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(call.data.get("csr", ""))))
+        text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(acme_request.data.get("csr", ""))))
     except Base64Invalid:
         raise ACMEProblem("badCSR", "csr is not valid base64url") from None
     try:
-        csr = await load_csr(call.engine, text)
+        csr = await load_csr(acme_request.engine, text)
         sans = extract_csr_sans(csr)
     except BadRequest as error:
         raise ACMEProblem("badCSR", "; ".join(error.messages)) from None
@@ -311,25 +323,26 @@ async def _parse_order_csr(call: ACMERequest, order: Order) -> CSR:
         or sans.unsupported_san_types
     ):
         raise ACMEProblem("badCSR", "the names in the CSR do not match the order")
-    if call.account is not None and csr.key == encode_public_der(_get_account_key(call)):
+    if acme_request.account is not None and csr.key == encode_public_der(_get_account_key(acme_request)):
         raise ACMEProblem("badCSR", "the CSR's public key must differ from the account key (RFC 8555, section 11.1)")
     return csr
 
 
-def _get_account_key(call: ACMERequest) -> Any:
-    return call.key.get_op_key("verify")
+def _get_account_key(acme_request: ACMERequest) -> Any:
+    return acme_request.key.get_op_key("verify")
 
 
-async def read_certificate(call: ACMERequest) -> Response:
+async def read_certificate(acme_request: ACMERequest) -> Response:
     """Return the certificate and its chain in PEM. The root is included, because certbot rejects an empty chain."""
-    _, order = _load_order(call)
-    packed = call.engine.view.get(CERTIFICATES + order.serial) if order.serial else None
+    _, order = _load_order(acme_request)
+    packed = acme_request.engine.view.get(CERTIFICATE_PREFIX + order.serial) if order.serial else None
     if packed is None:
         raise ACMEProblem("notFound", "the order has no certificate")
     stored = pki_records.decode_certificate(packed)
-    has_issuer = stored.issuer in call.engine.get_issuer_directory().names
-    chain = format_chain(call.engine, call.engine.get_issuer(stored.issuer)) if has_issuer else []
+    has_issuer = stored.issuer in acme_request.engine.get_issuer_directory().names
+    chain = format_chain(acme_request.engine, acme_request.engine.get_issuer(stored.issuer)) if has_issuer else []
     text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *chain]) + "\n"
     return Response(
-        raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"), headers=build_headers(call)
+        raw=EncodedResponse(200, text.encode(), "application/pem-certificate-chain"),
+        headers=build_headers(acme_request),
     )

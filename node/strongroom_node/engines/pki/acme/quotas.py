@@ -37,7 +37,7 @@ class ACMEQuota(NamedTuple):
         schedule_deletion(tx, path, bucket_expiry)
 
     def release(self, tx: Transaction, count: int, expires: int) -> None:
-        """Stop counting records before they expire. Records from an earlier version were never counted."""
+        """Stop counting records before they expire. Records that an earlier release wrote were never counted."""
         path, _ = self._find_bucket(expires)
         if used := _read_counter(tx, PREFIX + path):
             tx.put(PREFIX + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
@@ -52,16 +52,24 @@ def _read_counter(tx: Transaction, key: str) -> int:
 
 
 NEW_ACCOUNTS: Final = "accounts"
-_FIRST_ORDERS: Final = "first-orders"
-_LATER_ORDERS: Final = "later-orders"
+_NEW_ACCOUNT_ORDERS: Final = "first-orders"
+_ESTABLISHED_ACCOUNT_ORDERS: Final = "later-orders"
 QUOTAS: Final = {
     quota.name: quota
     for quota in (
         ACMEQuota(NEW_ACCOUNTS, 10_000, 24 * _HOUR_SECONDS, "accounts that have neither an EAB nor a certificate"),
         ACMEQuota(
-            _FIRST_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of accounts without an EAB or a certificate"
+            _NEW_ACCOUNT_ORDERS,
+            20_000,
+            _HOUR_SECONDS,
+            "open authorizations of accounts without an EAB or a certificate",
         ),
-        ACMEQuota(_LATER_ORDERS, 20_000, _HOUR_SECONDS, "open authorizations of established accounts without an EAB"),
+        ACMEQuota(
+            _ESTABLISHED_ACCOUNT_ORDERS,
+            20_000,
+            _HOUR_SECONDS,
+            "open authorizations of established accounts without an EAB",
+        ),
     )
 }
 """The quotas by name. Together they allow 50 MiB: an account or authorization takes about 1 KiB with its indexes."""
@@ -74,4 +82,4 @@ def select_order_quota(account: ACMEAccount) -> str:
     """
     if account.binding:
         return ""
-    return _LATER_ORDERS if account.last_not_after else _FIRST_ORDERS
+    return _ESTABLISHED_ACCOUNT_ORDERS if account.last_not_after else _NEW_ACCOUNT_ORDERS

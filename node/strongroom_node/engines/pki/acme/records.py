@@ -15,7 +15,7 @@ DELETION_INDEX: Final = "acme/due/"
 """Index of scheduled deletions, ordered by time: `acme/due/<seconds, 10 hexadecimal digits>/<path below acme/>`."""
 THUMBPRINT_INDEX: Final = "acme/owner/"
 """Index of accounts by key: `acme/owner/<thumbprint>/<directory>`. Slashes in the directory become `:`."""
-OPEN_ORDERS: Final = "acme/open/"
+OPEN_ORDER_INDEX: Final = "acme/open/"
 """`acme/open/<account>/<order>`: orders that have no certificate yet."""
 UNUSED_ACCOUNT_TTL_SECONDS: Final = 30 * 24 * 3600
 """Retention of an account without an EAB that never obtained a certificate. Any client can create one."""
@@ -136,16 +136,16 @@ def load_acme_config(engine: PKIEngine) -> Config:
     return CONFIG.get(engine.view) or Config()
 
 
-def track_open_order(tx: Transaction, order: str, expires: int) -> None:
+def track_open_order(tx: Transaction, order_key: str, expires: int) -> None:
     """Add an order, given as `<account>/<order>`, to its account's index of open orders until it expires."""
-    tx.put(OPEN_ORDERS + order, b"")
-    schedule_deletion(tx, f"open/{order}", expires)
+    tx.put(OPEN_ORDER_INDEX + order_key, b"")
+    schedule_deletion(tx, f"open/{order_key}", expires)
 
 
-def untrack_open_order(tx: Transaction, order: str, expires: int) -> None:
+def untrack_open_order(tx: Transaction, order_key: str, expires: int) -> None:
     """Stop counting an order as open, undoing `track_open_order`."""
-    tx.delete(OPEN_ORDERS + order)
-    cancel_deletion(tx, f"open/{order}", expires)
+    tx.delete(OPEN_ORDER_INDEX + order_key)
+    cancel_deletion(tx, f"open/{order_key}", expires)
 
 
 def build_thumbprint_index_key(thumbprint: str, directory: str) -> str:

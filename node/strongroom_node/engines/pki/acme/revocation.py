@@ -15,8 +15,8 @@ from strongroom_node.engines.pki.acme.service import (
     commit_nonce,
     get_directory_path,
 )
-from strongroom_node.engines.pki.crl_publisher import REVOKED
-from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.revocation import find_stored_certificate, revoke_certificate
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import decode_authority_key_id
@@ -32,38 +32,38 @@ REASONS: Final = frozenset({0, 1, 3, 4, 5})
 """The reason codes that a subscriber may give (RFC 5280, section 5.3.1). CA compromise is not one of them."""
 
 
-async def revoke(call: ACMERequest) -> Response:
+async def revoke(acme_request: ACMERequest) -> Response:
     """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
-    reason = call.data.get("reason", 0)
+    reason = acme_request.data.get("reason", 0)
     if not isinstance(reason, int) or isinstance(reason, bool) or reason not in REASONS:
         raise ACMEProblem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
     try:
-        certificate = ParsedCertificate(decode_base64url(str(call.data.get("certificate", ""))))
+        certificate = ParsedCertificate(decode_base64url(str(acme_request.data.get("certificate", ""))))
     except (*PARSE_ERRORS, Base64Invalid):
         raise ACMEProblem("malformed", "certificate cannot be parsed") from None
-    stored = find_stored_certificate(call.engine, certificate.serial_number)
+    stored = find_stored_certificate(acme_request.engine, certificate.serial_number)
     if stored is None or stored[0].der != certificate.der:
         raise ACMEProblem("malformed", "the certificate was not issued by this server")
-    if not _is_owner(call, certificate):
+    if not _is_owner(acme_request, certificate):
         raise ACMEProblem(
             "unauthorized",
             "the request must be signed by the account that ordered the certificate, or with the certificate's key",
         )
-    if call.engine.view.index_of(REVOKED + format_serial_key(certificate.serial_number)):
+    if acme_request.engine.view.index_of(REVOKED_PREFIX + format_serial_key(certificate.serial_number)):
         raise ACMEProblem("alreadyRevoked", "the certificate is already revoked")
-    if call.account is None:
-        await commit_nonce(call)
-    await revoke_certificate(call.engine, *stored, reason)
-    return build_json_response(call, {})
+    if acme_request.account is None:
+        await commit_nonce(acme_request)
+    await revoke_certificate(acme_request.engine, *stored, reason)
+    return build_json_response(acme_request, {})
 
 
-def _is_owner(call: ACMERequest, certificate: ParsedCertificate) -> bool:
-    if call.account is None:
-        account_key: Any = call.key.get_op_key("verify")
-        public: Any = certificate.public_key()
-        return encode_public_der(account_key) == encode_public_der(public)
-    packed = call.engine.view.get(CERTIFICATES + format_serial_key(certificate.serial_number)) or b""
-    return pki_records.decode_certificate(packed).requester == f"{REQUESTER_PREFIX}{call.account_id}"
+def _is_owner(acme_request: ACMERequest, certificate: ParsedCertificate) -> bool:
+    if acme_request.account is None:
+        request_key: Any = acme_request.key.get_op_key("verify")
+        certificate_key: Any = certificate.public_key()
+        return encode_public_der(request_key) == encode_public_der(certificate_key)
+    packed = acme_request.engine.view.get(CERTIFICATE_PREFIX + format_serial_key(certificate.serial_number)) or b""
+    return pki_records.decode_certificate(packed).requester == f"{REQUESTER_PREFIX}{acme_request.account_id}"
 
 
 async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
@@ -81,7 +81,7 @@ async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
         int(time.timestamp()) for time in (stored[0].not_valid_before_utc, stored[0].not_valid_after_utc)
     )
     start, end = not_after - (not_after - not_before) // 3, not_after - (not_after - not_before) // 12
-    if engine.view.index_of(REVOKED + format_serial_key(stored[0].serial_number)):
+    if engine.view.index_of(REVOKED_PREFIX + format_serial_key(stored[0].serial_number)):
         start, end = not_before, not_before + 1
     window = {"suggestedWindow": {"start": format_timestamp(start), "end": format_timestamp(end)}}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

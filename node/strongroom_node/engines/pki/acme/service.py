@@ -31,7 +31,7 @@ NONCE_KEY_PATH: Final = "acme/secret"
 """Storage key of the MAC key for the mount's nonces."""
 NONCE_KEY_BYTES: Final = 32
 
-VERBATIM: Final = "sign-verbatim"
+SIGN_VERBATIM_POLICY: Final = "sign-verbatim"
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,25 +73,25 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
     The role's extended key usages apply only with `allow_role_ext_key_usage`; otherwise the usage is serverAuth.
     """
     policy = config.default_directory_policy
-    name = request.fields.get("role", policy.removeprefix("role:") if policy.startswith("role:") else "")
-    if not name and policy != VERBATIM:
+    role_name = request.fields.get("role", policy.removeprefix("role:") if policy.startswith("role:") else "")
+    if not role_name and policy != SIGN_VERBATIM_POLICY:
         raise ACMEProblem(
             "unauthorized", "this directory is disabled by default_directory_policy: use a role's directory"
         )
-    if name and "*" not in config.allowed_roles and name not in config.allowed_roles:
-        raise ACMEProblem("unauthorized", f"role {name} may not be used with ACME")
-    role = ROLES.get(engine.view, name) if name else _VERBATIM_ROLE
+    if role_name and "*" not in config.allowed_roles and role_name not in config.allowed_roles:
+        raise ACMEProblem("unauthorized", f"role {role_name} may not be used with ACME")
+    role = ROLES.get(engine.view, role_name) if role_name else _VERBATIM_ROLE
     if role is None:
-        raise ACMEProblem("malformed", f"role {name} does not exist")
-    issuer, directory = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
-    if "*" not in config.allowed_issuers and directory.find(issuer) not in map(directory.find, config.allowed_issuers):
-        raise ACMEProblem("unauthorized", f"issuer {issuer} may not be used with ACME")
+        raise ACMEProblem("malformed", f"role {role_name} does not exist")
+    issuer_ref, issuers = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
+    if "*" not in config.allowed_issuers and issuers.find(issuer_ref) not in map(issuers.find, config.allowed_issuers):
+        raise ACMEProblem("unauthorized", f"issuer {issuer_ref} may not be used with ACME")
     changes: dict[str, Any] = {"no_store": False, "generate_lease": False, "require_cn": False, "use_csr_sans": True}
     changes["max_ttl"] = min(config.effective_max_ttl, role.max_ttl or engine.get_validity_limits().ttl_max)
     if not config.allow_role_ext_key_usage:
         changes |= {"server_flag": True, "client_flag": False, "code_signing_flag": False}
         changes |= {"email_protection_flag": False, "ext_key_usage": (), "ext_key_usage_oids": ()}
-    return name, msgspec.structs.replace(role, **changes), issuer
+    return role_name, msgspec.structs.replace(role, **changes), issuer_ref
 
 
 _VERBATIM_ROLE: Final = Role(allow_any_name=True, key_type="any", key_bits=0)
@@ -120,14 +120,21 @@ def build_problem_response(engine: PKIEngine, problem: ACMEProblem) -> Response:
     )
 
 
-def build_json_response(call: ACMERequest, document: dict[str, Any], status: int = 200, location: str = "") -> Response:
+def build_json_response(
+    acme_request: ACMERequest, document: dict[str, Any], status: int = 200, location: str = ""
+) -> Response:
     """Build a JSON response for an ACME object."""
-    return Response(raw=EncodedResponse(status, msgspec.json.encode(document)), headers=build_headers(call, location))
+    return Response(
+        raw=EncodedResponse(status, msgspec.json.encode(document)), headers=build_headers(acme_request, location)
+    )
 
 
-def build_headers(call: ACMERequest, location: str = "") -> dict[str, str]:
+def build_headers(acme_request: ACMERequest, location: str = "") -> dict[str, str]:
     """Return the headers of a successful ACME response. The mount must be tuned to allow them."""
-    headers = {"Replay-Nonce": new_nonce(call.engine), "Link": f'<{call.base_url}/directory>;rel="index"'}
+    headers = {
+        "Replay-Nonce": new_nonce(acme_request.engine),
+        "Link": f'<{acme_request.base_url}/directory>;rel="index"',
+    }
     return {**headers, "Location": location} if location else headers
 
 
@@ -157,7 +164,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_jwk: bool) 
     verify_signature(jws, key)
     if jws.header.get("url") != f"{engine.get_cluster_config().path}/{request.relative}":
         raise ACMEProblem("unauthorized", "the header's url does not match the request URL")
-    call = ACMERequest(
+    acme_request = ACMERequest(
         engine,
         request,
         load_acme_config(engine),
@@ -170,9 +177,9 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_jwk: bool) 
         account,
     )
     if account is not None:
-        check_eab_policy(call.config, account)
-        await commit_nonce(call)
-    return call
+        check_eab_policy(acme_request.config, account)
+        await commit_nonce(acme_request)
+    return acme_request
 
 
 def check_eab_policy(config: Config, account: ACMEAccount) -> None:
@@ -201,15 +208,15 @@ def _check_nonce(engine: PKIEngine, store: StorageView | Transaction, nonce: str
     return issued_at
 
 
-def mark_nonce_used(tx: Transaction, call: ACMERequest) -> None:
+def mark_nonce_used(tx: Transaction, acme_request: ACMERequest) -> None:
     """Mark a request's nonce as used. Raises ACMEProblem if a concurrent request has used it."""
-    issued_at = _check_nonce(call.engine, tx, call.nonce)
-    tx.put(f"acme/nonce/{call.nonce}", b"")
-    schedule_deletion(tx, f"nonce/{call.nonce}", issued_at + 2 * NONCE_TTL_SECONDS)
+    issued_at = _check_nonce(acme_request.engine, tx, acme_request.nonce)
+    tx.put(f"acme/nonce/{acme_request.nonce}", b"")
+    schedule_deletion(tx, f"nonce/{acme_request.nonce}", issued_at + 2 * NONCE_TTL_SECONDS)
 
 
-async def commit_nonce(call: ACMERequest) -> None:
+async def commit_nonce(acme_request: ACMERequest) -> None:
     """Mark a request's nonce as used, in a transaction of its own. Raises ACMEProblem."""
-    with call.engine.view.transaction() as tx:
-        mark_nonce_used(tx, call)
+    with acme_request.engine.view.transaction() as tx:
+        mark_nonce_used(tx, acme_request)
     await tx.commit()

@@ -6,7 +6,7 @@ from typing import Any, Final
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.conditional import build_conditional_response
 from strongroom_node.engines.pki.crl_publisher import (
-    catch_external_failure,
+    catch_external_key_error,
     find_delta,
     find_revocation_signer,
     iter_crl_chunks,
@@ -27,8 +27,8 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, Stream
 
-DER: Final = "application/pkix-crl"
-PEM: Final = "application/x-pem-file"
+DER_CONTENT_TYPE: Final = "application/pkix-crl"
+PEM_CONTENT_TYPE: Final = "application/x-pem-file"
 CRL_PEM_LABEL: Final = "X509 CRL"
 IN_MEMORY_BYTES_MAX: Final = 1 << 20
 """Maximum size of a DER CRL that is sent from memory. Larger ones are streamed from the store."""
@@ -36,7 +36,7 @@ TEXT_BYTES_MAX: Final = 16 << 20
 """Maximum size of a CRL that is sent as PEM or JSON, which requires all of it in memory."""
 
 
-def _resolve_ca(engine: PKIEngine, request: Request) -> str:
+def _resolve_ca_id(engine: PKIEngine, request: Request) -> str:
     """Return the CA ID of the issuer in the URL, or else of the default issuer. Return "" if there is no default."""
     reference = request.fields.get("issuer_ref", "default")
     if reference == "default" and not engine.get_issuer_directory().default:
@@ -45,8 +45,8 @@ def _resolve_ca(engine: PKIEngine, request: Request) -> str:
 
 
 def _compute_crl_size(head: CRLHead) -> int:
-    entries = 0 if head.is_disabled else sum(size for _, size in head.parts)
-    return len(head.header) + entries + len(head.trailer)
+    entries_size = 0 if head.is_disabled else sum(size for _, size in head.parts)
+    return len(head.header) + entries_size + len(head.trailer)
 
 
 class _CRLStream:
@@ -70,13 +70,13 @@ class _CRLStream:
 
 async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
     """Return the delta CRL in DER, or b"" if the issuer has no CRL."""
-    delta = await find_delta(engine, _resolve_ca(engine, request))
+    delta = await find_delta(engine, _resolve_ca_id(engine, request))
     return b"" if delta is None else delta.der
 
 
 def _load_complete_crl(engine: PKIEngine, request: Request) -> bytes:
     """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
-    ca_id = _resolve_ca(engine, request)
+    ca_id = _resolve_ca_id(engine, request)
     head = load_crl_head(engine, ca_id) if ca_id else None
     if head is None:
         return b""
@@ -87,18 +87,18 @@ def _load_complete_crl(engine: PKIEngine, request: Request) -> bytes:
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in DER."""
-    ca_id = _resolve_ca(engine, request)
+    ca_id = _resolve_ca_id(engine, request)
     head = load_crl_head(engine, ca_id) if ca_id else None
     if head is not None and _compute_crl_size(head) > IN_MEMORY_BYTES_MAX:
         return build_conditional_response(
-            engine, request, (ca_id, head.number), lambda: Stream(_CRLStream(engine, ca_id, head), DER)
+            engine, request, (ca_id, head.number), lambda: Stream(_CRLStream(engine, ca_id, head), DER_CONTENT_TYPE)
         )
-    return _serve_complete_crl(engine, request, DER)
+    return _serve_complete_crl(engine, request, DER_CONTENT_TYPE)
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in PEM."""
-    return _serve_complete_crl(engine, request, PEM)
+    return _serve_complete_crl(engine, request, PEM_CONTENT_TYPE)
 
 
 async def read_json(engine: PKIEngine, request: Request) -> Response | None:
@@ -108,12 +108,12 @@ async def read_json(engine: PKIEngine, request: Request) -> Response | None:
 
 async def read_delta_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the delta CRL, with the revocations since the complete CRL, in DER."""
-    return await _serve_delta(engine, request, DER)
+    return await _serve_delta(engine, request, DER_CONTENT_TYPE)
 
 
 async def read_delta_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the delta CRL in PEM."""
-    return await _serve_delta(engine, request, PEM)
+    return await _serve_delta(engine, request, PEM_CONTENT_TYPE)
 
 
 async def read_delta_json(engine: PKIEngine, request: Request) -> Response | None:
@@ -149,23 +149,25 @@ def _encode_pem(der: bytes) -> bytes:
 
 
 def _serve_complete_crl(engine: PKIEngine, request: Request, content_type: str) -> Response:
-    ca_id = _resolve_ca(engine, request)
+    ca_id = _resolve_ca_id(engine, request)
     head = load_crl_head(engine, ca_id) if ca_id else None
     version = ca_id, 0 if head is None else head.number
     return build_conditional_response(
-        engine, request, version, lambda: _encode_file(_load_complete_crl(engine, request), content_type)
+        engine, request, version, lambda: _build_raw_response(_load_complete_crl(engine, request), content_type)
     )
 
 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
-    ca_id = _resolve_ca(engine, request)
+    ca_id = _resolve_ca_id(engine, request)
     delta = await find_delta(engine, ca_id)
     number, der = (0, b"") if delta is None else (delta.number, delta.der)
-    return build_conditional_response(engine, request, (ca_id, number), lambda: _encode_file(der, content_type))
+    return build_conditional_response(engine, request, (ca_id, number), lambda: _build_raw_response(der, content_type))
 
 
-def _encode_file(der: bytes, content_type: str) -> EncodedResponse:
-    return EncodedResponse(200 if der else 204, _encode_pem(der) if content_type == PEM else der, content_type)
+def _build_raw_response(der: bytes, content_type: str) -> EncodedResponse:
+    return EncodedResponse(
+        200 if der else 204, _encode_pem(der) if content_type == PEM_CONTENT_TYPE else der, content_type
+    )
 
 
 def _build_json_response(der: bytes) -> Response:
@@ -199,7 +201,7 @@ async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
     for ca_id, issuer in map_cas_to_issuers(engine).items():
         if find_revocation_signer(engine, ca_id) is None:
             response.warn(f"no issuer of {issuer.certificate.subject} has both a key and the crl-signing usage")
-        elif error := await catch_external_failure(
+        elif error := await catch_external_key_error(
             engine, ca_id, (publish_delta_crl if delta else publish_crl)(engine, ca_id)
         ):
             errors.append(error)
@@ -216,7 +218,7 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Update the CRL settings that the request provides, and rebuild the CRLs if the change affects them."""
     before = engine.get_crl_config()
-    after = await CRL_CONFIG.change(engine, request, _apply_request)
+    after = await CRL_CONFIG.change(engine, request, _update_crl_config)
     reasons = dict(_IGNORED_SETTINGS)
     if after.max_crl_entries == DEFAULT_CRL_CONFIG.max_crl_entries:
         del reasons["max_crl_entries"]
@@ -232,7 +234,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     return response
 
 
-def _apply_request(before: CRLConfig | None, request: Request) -> CRLConfig:
+def _update_crl_config(before: CRLConfig | None, request: Request) -> CRLConfig:
     before = before or DEFAULT_CRL_CONFIG
     changes = {
         name: getattr(DEFAULT_CRL_CONFIG, name) for name in _FIELDS_RESET_IF_EMPTY if request.fields.get(name) == ""
@@ -301,12 +303,12 @@ _CONFIG_FIELDS: Final[dict[str, Field]] = {
 
 
 def _build_paths() -> Iterable[Path]:
-    issuer: dict[str, Any] = {
+    issuer_fields: dict[str, Any] = {
         "issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer")
     }
     complete_handlers: dict[str, Handler] = {"": read_der, "/pem": read_pem}
     delta_handlers: dict[str, Handler] = {"": read_delta_der, "/pem": read_delta_pem}
-    for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer)):
+    for prefix, fields in (("", {}), ("issuer/{issuer_ref}/", issuer_fields)):
         for crl_path in ("crl", "unified-crl"):
             for delta_segment, handlers in (("", complete_handlers), ("/delta", delta_handlers)):
                 # As in Vault, an issuer's bare CRL path returns JSON, while the mount's returns DER.

@@ -5,8 +5,14 @@ from typing import Any, Final
 
 from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.conditional import build_conditional_response
-from strongroom_node.engines.pki.crl_publisher import REVOKED
-from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, ISSUERS, LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
+from strongroom_node.engines.pki.engine import (
+    CERTIFICATE_PREFIX,
+    ISSUER_DIRECTORY,
+    ISSUER_PREFIX,
+    LoadedIssuer,
+    PKIEngine,
+)
 from strongroom_node.engines.pki.formats import format_chain
 from strongroom_node.engines.pki.revocation import describe_revocation
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
@@ -18,8 +24,8 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 
-DER: Final = "application/pkix-cert"
-PEM: Final = "application/pem-certificate-chain"
+DER_CONTENT_TYPE: Final = "application/pkix-cert"
+PEM_CONTENT_TYPE: Final = "application/pem-certificate-chain"
 
 
 def _find_default_issuer(engine: PKIEngine) -> LoadedIssuer | None:
@@ -32,31 +38,33 @@ def _get_default_issuer_pem(engine: PKIEngine) -> str:
     return "" if issuer is None else issuer.pem
 
 
-def _build_raw_response(text: str | None, content_type: str) -> EncodedResponse:
+def _build_raw_response(pem: str | None, content_type: str) -> EncodedResponse:
     """Build a raw response. Empty content gives 204, which scripts that wait for a CA expect."""
-    if not text:
+    if not pem:
         return EncodedResponse(204, content_type=content_type)
-    return EncodedResponse(200, parse_pem_blocks(text)[0].der if content_type == DER else text.encode(), content_type)
+    return EncodedResponse(
+        200, parse_pem_blocks(pem)[0].der if content_type == DER_CONTENT_TYPE else pem.encode(), content_type
+    )
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in DER."""
-    text = _get_default_issuer_pem(engine)
-    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, DER))
+    pem = _get_default_issuer_pem(engine)
+    return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, DER_CONTENT_TYPE))
 
 
 async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in PEM."""
-    text = _get_default_issuer_pem(engine)
-    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, PEM))
+    pem = _get_default_issuer_pem(engine)
+    return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, PEM_CONTENT_TYPE))
 
 
 async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's chain in PEM."""
     issuer = _find_default_issuer(engine)
-    text = "" if issuer is None else "\n".join(format_chain(engine, issuer))
+    pem = "" if issuer is None else "\n".join(format_chain(engine, issuer))
     return build_conditional_response(
-        engine, request, text, lambda: EncodedResponse(200 if text else 204, text.encode(), DER)
+        engine, request, pem, lambda: EncodedResponse(200 if pem else 204, pem.encode(), DER_CONTENT_TYPE)
     )
 
 
@@ -80,8 +88,8 @@ async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
 async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's chain in a JSON response."""
     issuer = _require_default_issuer(engine)
-    text = "\n".join(format_chain(engine, issuer))
-    return _build_json_response(text, ca_chain=text, **_describe_authority_key_id(issuer.certificate))
+    pem = "\n".join(format_chain(engine, issuer))
+    return _build_json_response(pem, ca_chain=pem, **_describe_authority_key_id(issuer.certificate))
 
 
 def _require_default_issuer(engine: PKIEngine) -> LoadedIssuer:
@@ -91,38 +99,38 @@ def _require_default_issuer(engine: PKIEngine) -> LoadedIssuer:
 def _find_certificate_pem(engine: PKIEngine, request: Request) -> str | None:
     """Return the stored certificate with the request's serial number in PEM, or None."""
     serial = parse_serial(request.fields["serial"])
-    packed = None if serial is None else engine.view.get(CERTIFICATES + format_serial_key(serial))
+    packed = None if serial is None else engine.view.get(CERTIFICATE_PREFIX + format_serial_key(serial))
     return None if packed is None else encode_pem("CERTIFICATE", records.decode_certificate(packed).certificate)
 
 
 async def read_certificate(engine: PKIEngine, request: Request) -> Response | None:
     """Return a certificate and its revocation status by serial number."""
-    text = _find_certificate_pem(engine, request)
-    if text is None:
+    pem = _find_certificate_pem(engine, request)
+    if pem is None:
         return None
-    certificate = ParsedCertificate(parse_pem_blocks(text)[0].der)
+    certificate = ParsedCertificate(parse_pem_blocks(pem)[0].der)
     details: dict[str, Any] = _describe_authority_key_id(certificate)
     serial = format_serial_key(parse_serial(request.fields["serial"]) or 0)
-    if (revocation := engine.view.get_checked(REVOKED + serial, records.decode_revoked)) is not None:
+    if (revocation := engine.view.get_checked(REVOKED_PREFIX + serial, records.decode_revocation)) is not None:
         details |= {**describe_revocation(revocation), "issuer_id": revocation.issuer}
-    return _build_json_response(text, **details)
+    return _build_json_response(pem, **details)
 
 
 async def read_certificate_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return a certificate by serial number, in DER."""
-    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), DER))
+    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), DER_CONTENT_TYPE))
 
 
 async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return a certificate by serial number, in PEM."""
-    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), PEM))
+    return Response(raw=_build_raw_response(_find_certificate_pem(engine, request), PEM_CONTENT_TYPE))
 
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate and chain in a JSON response."""
     issuer_id = engine.find_issuer_to_read(request.fields["issuer_ref"])
     issuer = engine.get_issuer(issuer_id)
-    chain = [text + "\n" for text in format_chain(engine, issuer)]
+    chain = [pem + "\n" for pem in format_chain(engine, issuer)]
     return Response(
         data={
             "certificate": issuer.pem + "\n",
@@ -135,24 +143,26 @@ async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | No
 
 async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in DER."""
-    text = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
-    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, DER))
+    pem = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
+    return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, DER_CONTENT_TYPE))
 
 
 async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in PEM."""
-    text = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
-    return build_conditional_response(engine, request, text, lambda: _build_raw_response(text, PEM))
+    pem = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
+    return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, PEM_CONTENT_TYPE))
 
 
 def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
     """Return the storage keys that a watch of a CA depends on. Any issuer can become the default or join a chain."""
-    return (ISSUER_DIRECTORY, *(ISSUERS + issuer_id for issuer_id in engine.get_issuer_directory().names))
+    return (ISSUER_DIRECTORY, *(ISSUER_PREFIX + issuer_id for issuer_id in engine.get_issuer_directory().names))
 
 
 def _build_paths() -> Iterable[Path]:
-    issuer = {"issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer")}
-    serial = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
+    issuer_fields = {
+        "issuer_ref": Text("`default`, or the issuer's id or name.", values_from="issuers", label="Issuer")
+    }
+    serial_fields = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
     for pattern, handler, fields, help_text in (
         ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),
         ("ca/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
@@ -161,20 +171,20 @@ def _build_paths() -> Iterable[Path]:
         ("cert/ca/raw", read_der, {}, "Fetch the default issuer's certificate in DER."),
         ("cert/ca/raw/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
         ("cert/ca_chain", read_chain_json, {}, "Read the default issuer's chain."),
-        ("cert/{serial}", read_certificate, serial, "Read a certificate."),
-        ("cert/{serial}/raw", read_certificate_der, serial, "Fetch a certificate in DER."),
-        ("cert/{serial}/raw/pem", read_certificate_pem, serial, "Fetch a certificate in PEM."),
-        ("issuer/{issuer_ref}/json", read_issuer_json, issuer, "Read an issuer's certificate and chain."),
-        ("issuer/{issuer_ref}/der", read_issuer_der, issuer, "Fetch an issuer's certificate in DER."),
-        ("issuer/{issuer_ref}/pem", read_issuer_pem, issuer, "Fetch an issuer's certificate in PEM."),
+        ("cert/{serial}", read_certificate, serial_fields, "Read a certificate."),
+        ("cert/{serial}/raw", read_certificate_der, serial_fields, "Fetch a certificate in DER."),
+        ("cert/{serial}/raw/pem", read_certificate_pem, serial_fields, "Fetch a certificate in PEM."),
+        ("issuer/{issuer_ref}/json", read_issuer_json, issuer_fields, "Read an issuer's certificate and chain."),
+        ("issuer/{issuer_ref}/der", read_issuer_der, issuer_fields, "Fetch an issuer's certificate in DER."),
+        ("issuer/{issuer_ref}/pem", read_issuer_pem, issuer_fields, "Fetch an issuer's certificate in PEM."),
     ):
-        record = None if fields is serial else _list_watched_storage_keys
+        watched_keys = None if fields is serial_fields else _list_watched_storage_keys
         yield Path(
             pattern,
             fields=fields,
             read=handler,
             unauthenticated=True,
-            record=record,
+            record=watched_keys,
             response_fields=responses.STORED_CERTIFICATE,
             help=help_text,
         )

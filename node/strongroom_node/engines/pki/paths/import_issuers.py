@@ -51,7 +51,7 @@ def parse_bundle(text: str) -> tuple[list[ParsedCertificate], list[PrivateKey]]:
     if not 0 < len(blocks) <= PEM_BLOCKS_MAX:
         raise BadRequest(f"a bundle must have 1 to {PEM_BLOCKS_MAX} certificates and keys, not {len(blocks)}")
     certificates = [
-        _parse_ca_certificate(number, block) for number, block in enumerate(blocks) if _is_certificate(block)
+        _parse_ca_certificate(block_index, block) for block_index, block in enumerate(blocks) if _is_certificate(block)
     ]
     return certificates, [keypair.parse_ca_key(block) for block in blocks if not _is_certificate(block)]
 
@@ -59,7 +59,7 @@ def parse_bundle(text: str) -> tuple[list[ParsedCertificate], list[PrivateKey]]:
 def _is_certificate(block: Block) -> bool:
     if block.label in CERTIFICATE_LABELS:
         return True
-    if block.label in keypair.PRIVATE_LABELS:
+    if block.label in keypair.PRIVATE_KEY_PEM_LABELS:
         return False
     if block.label == "ENCRYPTED PRIVATE KEY":
         raise BadRequest("the bundle has a private key that is encrypted with a password; decrypt it first")
@@ -69,15 +69,15 @@ def _is_certificate(block: Block) -> bool:
     )
 
 
-def _parse_ca_certificate(number: int, block: Block) -> ParsedCertificate:
+def _parse_ca_certificate(block_index: int, block: Block) -> ParsedCertificate:
     try:
         certificate = parse_certificate(block.der)
         keypair.get_key_spec(certificate.public_key())
     except DERInvalid as error:
-        raise BadRequest(f"Error parsing issuer {number}: {str(error)[:200]}") from None
+        raise BadRequest(f"Error parsing issuer {block_index}: {str(error)[:200]}") from None
     if not certificate.is_ca:
         pem = encode_pem("CERTIFICATE", block.der)
-        raise BadRequest(f"Error parsing issuer {number}: Refusing to import non-CA certificate\n{pem}\n")
+        raise BadRequest(f"Error parsing issuer {block_index}: Refusing to import non-CA certificate\n{pem}\n")
     return certificate
 
 
@@ -101,10 +101,10 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     certificates, private_keys = await engine.system.run_long(parse_bundle, text)
     if private_keys and not with_keys:
         raise BadRequest("private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle")
-    for public in [certificate.public_key() for certificate in certificates] + [
+    for public_key in [certificate.public_key() for certificate in certificates] + [
         key.public_key() for key in private_keys
     ]:
-        engine.check_all_nodes_support_key_type(keypair.get_key_type(public))
+        engine.check_all_nodes_support_key_type(keypair.get_key_type(public_key))
     added = {random_uuid(): certificate for certificate in certificates}
     signature_checks = await precompute_chain_signatures(engine, added)
     with engine.view.transaction() as tx:
@@ -125,7 +125,7 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
     )
     response.warnings += await complete_deferred_revocations(engine)
     response.warnings += list_crl_sign_warnings(engine, {*keys, *mapping.values()})
-    if engine.get_mount_urls().is_empty:
+    if engine.get_mount_urls().lacks_aia_urls:
         response.warn(NO_AIA_WARNING)
     return response
 

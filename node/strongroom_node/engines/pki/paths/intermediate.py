@@ -19,7 +19,12 @@ from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.formats import build_certificate_data, check_format, format_certificates
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.issuance import SigningIssuer, evaluate_role, require_unrevoked_issuer, select_issuer
+from strongroom_node.engines.pki.issuance import (
+    SigningIssuer,
+    evaluate_against_role,
+    require_unrevoked_issuer,
+    select_issuer,
+)
 from strongroom_node.engines.pki.paths.root import list_issuer_certificates
 from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
@@ -90,14 +95,14 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         "certificate"
     ]
     data["ca_chain"] = [certificate_data, *data["ca_chain"]]
-    unused = [name for name in _NAME_FIELDS if verbatim_csr is not None and request.get(name)]
+    ignored_fields = [name for name in _NAME_FIELDS if verbatim_csr is not None and request.get(name)]
     warnings = {
         _OUTLIVES_ISSUER_WARNING: template.not_after > issuer.not_after,
         _TRUNCATED_WARNING: template.not_after == issuer.not_after,
-        NO_AIA_WARNING: signing_issuer.urls.is_empty,
+        NO_AIA_WARNING: signing_issuer.urls.lacks_aia_urls,
         _ZERO_PATH_LENGTH_WARNING: path_length == 0,
         _CSR_CONSTRAINTS_WARNING: verbatim_csr is None and ExtensionOID.NAME_CONSTRAINTS in csr.extensions,
-        f"{', '.join(unused)} had no effect, because use_csr_values is set": bool(unused),
+        f"{', '.join(ignored_fields)} had no effect, because use_csr_values is set": bool(ignored_fields),
     }
     applicable_warnings = [text for text, applies in warnings.items() if applies]
     return Response(data=data, warnings=[*applicable_warnings, *list_ca_warnings(request, role, approved)])
@@ -119,7 +124,7 @@ async def _check_intermediate(
         "enforce_leaf_not_after_behavior", False
     ):
         limits = msgspec.structs.replace(limits, leaf_not_after_behavior="truncate")
-    decision = await evaluate_role(engine, role, cert_request, "", limits, signing_issuer.now)
+    decision = await evaluate_against_role(engine, role, cert_request, "", limits, signing_issuer.now)
     if not isinstance(decision, ApprovedRequest):
         raise BadRequest(*decision[0])
     return decision

@@ -25,7 +25,7 @@ from strongroom_node.engines.pki.formats import (
 )
 from strongroom_node.engines.pki.issuance import (
     SigningIssuer,
-    evaluate_role,
+    evaluate_against_role,
     require_unrevoked_issuer,
     resolve_signing_issuer,
     select_issuer,
@@ -187,7 +187,7 @@ async def _issue_certificate(
         parse_certificate_request(request, role, csr, is_verbatim=is_verbatim),
         engine.get_validity_limits(signing_issuer.issuer),
     )
-    decision = await evaluate_role(
+    decision = await evaluate_against_role(
         engine,
         expand_role_templates(engine, request, role),
         cert_request,
@@ -210,7 +210,7 @@ async def _issue_certificate(
         if role.generate_lease
         else None
     )
-    lease = None if secret is None else engine.system.intend(request, secret)
+    intent = None if secret is None else engine.system.intend(request, secret)
     key: CSR | keypair.PrivateKey
     if csr is None:
         key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits))
@@ -219,18 +219,24 @@ async def _issue_certificate(
     if csr is None or is_expensive(role, cert_request):
         # The issuer may have been revoked in the meantime.
         signing_issuer = resolve_signing_issuer(engine, signing_issuer.issuer_id)
-    steps = _build_response_data(request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim)
-    data, store = await engine.run_steps(signing_issuer.signer.key, steps)
-    if store is None and signing_issuer.signer.is_external:
+    steps = _sign_and_build_response_data(
+        request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim
+    )
+    data, store_certificate = await engine.run_steps(signing_issuer.signer.key, steps)
+    if store_certificate is None and signing_issuer.signer.is_external:
         require_unrevoked_issuer(engine.view, signing_issuer.issuer_id)
     if secret is not None:
         secret.internal["serial_number"] = data["serial_number"]
-    response = await (_store_and_respond(engine, data, store) if lease is None else lease.settle(data, store))
+    response = await (
+        _store_and_respond(engine, data, store_certificate)
+        if intent is None
+        else intent.settle(data, store_certificate)
+    )
     response.warnings += decision.warnings
     return response
 
 
-def _build_response_data(
+def _sign_and_build_response_data(
     request: Request,
     signing_issuer: SigningIssuer,
     role: Role,
@@ -240,24 +246,29 @@ def _build_response_data(
     *,
     is_verbatim: bool,
 ) -> Steps[tuple[dict[str, Any], Write | None]]:
-    """Sign a certificate for a CSR or a new key. Return the response data and the function that stores it."""
+    """Sign a certificate for a CSR or a new key. Return the response data and a function to store the certificate."""
     if isinstance(key, CSR):
-        block, public, verbatim_csr = None, key.key, key if is_verbatim else None
+        private_key_block, public_key_der, verbatim_csr = None, key.key, key if is_verbatim else None
     else:
-        block = keypair.encode_key_block(key, request.get("private_key_format"))
-        public, verbatim_csr = keypair.derive_public_der(key, block), None
+        private_key_block = keypair.encode_key_block(key, request.get("private_key_format"))
+        public_key_der, verbatim_csr = keypair.derive_public_der(key, private_key_block), None
         yield None
-    issued, store = yield from sign_certificate(
-        signing_issuer, role, approved, public, (request.get("role", ""), _get_display_name(request)), verbatim_csr
+    issued, store_certificate = yield from sign_certificate(
+        signing_issuer,
+        role,
+        approved,
+        public_key_der,
+        (request.get("role", ""), _get_display_name(request)),
+        verbatim_csr,
     )
     yield None
     chain = format_certificates(signing_issuer.chain, without_roots=request.get("remove_roots_from_chain", False))
     data = build_certificate_data(issued, signing_issuer.issuer.pem, chain, output_format)
-    if block is not None:
-        add_private_key(data, block, role.key_type, output_format)
+    if private_key_block is not None:
+        add_private_key(data, private_key_block, role.key_type, output_format)
     data["not_before"] = approved.validity.not_before
     data["authority_key_id"] = (signing_issuer.signer.key_id.key_identifier or b"").hex(":")
-    return data, store
+    return data, store_certificate
 
 
 def _list_constraint_warnings(chain: Sequence[LoadedIssuer], hosts: Sequence[str]) -> list[str]:
@@ -268,11 +279,11 @@ def _list_constraint_warnings(chain: Sequence[LoadedIssuer], hosts: Sequence[str
     return [f"clients will reject {host}: it is outside of the name constraints of the issuer" for host in violations]
 
 
-async def _store_and_respond(engine: PKIEngine, data: dict[str, Any], store: Write | None) -> Response:
+async def _store_and_respond(engine: PKIEngine, data: dict[str, Any], store_certificate: Write | None) -> Response:
     """Store the certificate if required, then return the response."""
-    if store is not None:
+    if store_certificate is not None:
         with engine.view.transaction() as tx:
-            store(tx)
+            store_certificate(tx)
         await tx.commit()
     return Response(data=data)
 
@@ -369,10 +380,10 @@ def _build_paths() -> Iterator[Path]:
             help="Sign a CSR.",
             topics=TOPICS,
         )
-        for pattern, role in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
+        for pattern, role_fields in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
             yield Path(
                 prefix + pattern,
-                fields={**_VERBATIM_FIELDS, **role, **extra_fields},
+                fields={**_VERBATIM_FIELDS, **role_fields, **extra_fields},
                 update=sign_verbatim,
                 where=Where.ANY,
                 writes=_stores_certificate_or_lease,

@@ -9,10 +9,10 @@ from strongroom_node.engines.pki.chains import CHAIN_LENGTH_MAX
 from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
     ISSUER_DIRECTORY,
-    ISSUERS,
+    ISSUER_PREFIX,
     ISSUING,
     KEY_DIRECTORY,
-    KEYS,
+    KEY_PREFIX,
     LoadedIssuer,
     PKIEngine,
     find_issuer,
@@ -37,12 +37,12 @@ from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
 from strongroom_node.engines.pki.x509.algorithms import ALGORITHMS, RSASignatureOptions, select_algorithm
 from strongroom_node.engines.pki.x509.keypair import get_key_spec
 from strongroom_node.engines.pki.x509.serials import format_serial
-from strongroom_node.engines.pki.x509.validity import LEAF_BEHAVIORS, format_timestamp
+from strongroom_node.engines.pki.x509.validity import LEAF_NOT_AFTER_BEHAVIORS, format_timestamp
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Response, build_empty_response, listing
+from strongroom_node.sdk.response import Response, build_warning_response, listing
 from strongroom_storage.transaction import Transaction
 
 _ALGORITHM_NAMES: Final = {name.lower(): name for name in ALGORITHMS} | {"pureed25519": "Ed25519"}
@@ -86,8 +86,8 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
         directory = load_directory(tx, ISSUER_DIRECTORY)
         issuer_id = find_issuer(directory, request.fields["issuer_ref"])
         issuer = load_issuer(tx, issuer_id)
-        usage = list_permitted_usages(issuer.certificate)
-        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, usage), request)
+        permitted_usages = list_permitted_usages(issuer.certificate)
+        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, permitted_usages), request)
         if request.has("manual_chain"):
             chain = _resolve_manual_chain(request.fields["manual_chain"], directory, issuer_id)
             after = msgspec.structs.replace(after, manual_chain=chain)
@@ -126,7 +126,7 @@ def _apply_request(issuer: Issuer, request: Request) -> Issuer:
     changes: dict[str, Any] = {}
     if request.has("leaf_not_after_behavior"):
         changes["leaf_not_after_behavior"] = behavior = request.fields["leaf_not_after_behavior"]
-        if behavior not in LEAF_BEHAVIORS:
+        if behavior not in LEAF_NOT_AFTER_BEHAVIORS:
             raise BadRequest(
                 "Unknown value for field `leaf_not_after_behavior`. Possible values are `err`, `truncate`, and "
                 "`permit`. `always_enforce_err` applies `err` to CA and ACME certificates too."
@@ -175,7 +175,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
         update_chains(tx, signature_checks)
     await tx.commit()
     if was_default:
-        return build_empty_response(
+        return build_warning_response(
             f"Deleted issuer {issuer_id} (via issuer_ref {reference}); this was configured as the default issuer. "
             "Operations without an explicit issuer will not work until a new default is configured."
         )
@@ -184,7 +184,7 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
 
 def remove_issuer(tx: Transaction, issuer_id: str) -> bool:
     """Delete an issuer and remove it from all manual chains. Return whether it was the default."""
-    tx.delete(ISSUERS + issuer_id)
+    tx.delete(ISSUER_PREFIX + issuer_id)
     was_default = remove_from_directory(tx, ISSUER_DIRECTORY, issuer_id)
     for other_id in load_directory(tx, ISSUER_DIRECTORY).names:
         stored = load_issuer(tx, other_id).stored
@@ -197,7 +197,7 @@ def remove_issuer(tx: Transaction, issuer_id: str) -> bool:
 async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
     """Permanently delete all issuers and keys."""
     with engine.view.transaction() as tx:
-        for prefix, path in ((ISSUERS, ISSUER_DIRECTORY), (KEYS, KEY_DIRECTORY)):
+        for prefix, path in ((ISSUER_PREFIX, ISSUER_DIRECTORY), (KEY_PREFIX, KEY_DIRECTORY)):
             for record_id in load_directory(tx, path).names:
                 tx.delete(prefix + record_id)
             follows_latest = load_directory(tx, path).follows_latest
@@ -264,7 +264,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "leaf_not_after_behavior": Text(
         "Behavior if a certificate would outlive the issuer: err, truncate, permit or always_enforce_err.",
         default="err",
-        choices=LEAF_BEHAVIORS,
+        choices=LEAF_NOT_AFTER_BEHAVIORS,
     ),
     "usage": StringList("What the issuer may be used for: read-only, issuing-certificates, crl-signing, ocsp-signing."),
     "manual_chain": StringList(

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.crl_publisher import publish_missing_crls
 from strongroom_node.engines.pki.engine import (
     ISSUER_DIRECTORY,
     KEY_DIRECTORY,
-    KEYS,
+    KEY_PREFIX,
     LoadedKey,
     PKIEngine,
     load_directory,
@@ -31,7 +31,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response, listing
+from strongroom_node.sdk.response import Response, build_warning_response, listing
 
 EXTERNAL_KEY_TYPE: Final = "external-key"
 _UNUSED_FIELDS_BY_KEY_SOURCE: Final = {
@@ -43,7 +43,7 @@ _UNUSED_FIELDS_BY_KEY_SOURCE: Final = {
 def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
     """Resolve `default`, an ID or a name, and return the key's ID and the key. Raises BadRequest."""
     key_id = engine.get_key_directory().find(reference)
-    key = None if key_id is None else engine.view.get_checked(KEYS + key_id, LoadedKey)
+    key = None if key_id is None else engine.view.get_checked(KEY_PREFIX + key_id, LoadedKey)
     if key_id is None or key is None:
         raise BadRequest(f"unable to find PKI key for reference: {reference[:64]}")
     return key_id, key
@@ -63,7 +63,7 @@ async def generate(engine: PKIEngine, request: Request) -> Response | None:
         raise BadRequest('keys must be generated as "internal", "exported" or "kms"')
     key = await create_ca_key(engine, request, source)
     response = await _store_key(engine, request, key)
-    response.warnings += list_unused_key_warnings(request, source)
+    response.warnings += list_unused_key_field_warnings(request, source)
     return response
 
 
@@ -88,8 +88,8 @@ async def create_ca_key(engine: PKIEngine, request: Request, source: str) -> key
     return await generate_private_key(engine, key_spec)
 
 
-def list_unused_key_warnings(request: Request, source: str) -> list[str]:
-    """Return a warning if the request describes a new key although none is generated."""
+def list_unused_key_field_warnings(request: Request, source: str) -> list[str]:
+    """Return a warning if the request sets key generation fields, but uses an existing or external key."""
     unused = [name for name in _UNUSED_FIELDS_BY_KEY_SOURCE.get(source, ()) if request.fields.get(name)]
     kind = "an external" if source == "kms" else "an existing"
     return [f"{', '.join(unused)} had no effect, because {kind} key was used"] if unused else []
@@ -125,9 +125,9 @@ async def _store_key(engine: PKIEngine, request: Request, key: keypair.SigningKe
 async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     """Import a key."""
     text = require_pem_field(request, "pem_bundle", "data for import")
-    select_block(text, "pem_bundle", keypair.PRIVATE_LABELS, "the key cannot be read")
+    select_block(text, "pem_bundle", keypair.PRIVATE_KEY_PEM_LABELS, "the key cannot be read")
     try:
-        blocks = [block for block in parse_pem_blocks(text) if block.label in keypair.PRIVATE_LABELS]
+        blocks = [block for block in parse_pem_blocks(text) if block.label in keypair.PRIVATE_KEY_PEM_LABELS]
     except ValueError as error:
         raise BadRequest(f"the key cannot be read: {error}") from None
     if len(blocks) != 1:
@@ -164,11 +164,11 @@ async def delete(engine: PKIEngine, request: Request) -> Response | None:
         for issuer_id in load_directory(tx, ISSUER_DIRECTORY).names:
             if load_issuer(tx, issuer_id).stored.key == key_id:
                 raise BadRequest(f"Failed to Delete Key.  Key in Use by Issuer: {issuer_id}; delete that issuer first")
-        tx.delete(KEYS + key_id)
+        tx.delete(KEY_PREFIX + key_id)
         was_default = remove_from_directory(tx, KEY_DIRECTORY, key_id)
     await tx.commit()
     if was_default:
-        return build_empty_response(
+        return build_warning_response(
             f"Deleted key {key_id} (via key_ref {request.fields['key_ref']}); this was configured as the default key. "
             "Operations without an explicit key will not work until a new default is configured."
         )

@@ -1,6 +1,6 @@
 """The OCSP responder (RFC 6960), which runs on any node and requires no token.
 
-An unknown serial number is `good`, because not every certificate is stored.
+An unknown serial number is reported as `good`, because not every certificate is stored.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.crl_publisher import REVOKED, RevocationSigner, find_revocation_signer
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX, RevocationSigner, find_revocation_signer
 from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
@@ -82,40 +82,44 @@ async def handle_get(engine: PKIEngine, request: Request) -> Response | None:
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
 
 
-async def _handle_request(engine: PKIEngine, raw: bytes) -> Response:
+async def _handle_request(engine: PKIEngine, request_der: bytes) -> Response:
     if engine.get_crl_config().ocsp_disable:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
     try:
-        ocsp_request = ocsp.load_der_ocsp_request(raw if len(raw) <= REQUEST_BYTES_MAX else b"")
+        ocsp_request = ocsp.load_der_ocsp_request(request_der if len(request_der) <= REQUEST_BYTES_MAX else b"")
         nonce = _read_nonce(ocsp_request)
         issuer = _find_issuer(engine, ocsp_request)
     except (*PARSE_ERRORS, NotImplementedError):
         return _build_error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
     if issuer is None or ocsp_request.serial_number < 0:  # the library cannot encode a negative serial number
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)  # RFC 5019, section 2.2.3: not authoritative
-    return await _build_status_response(engine, raw, ocsp_request, nonce, issuer)
+    return await _build_status_response(engine, request_der, ocsp_request, nonce, issuer)
 
 
 async def _build_status_response(
-    engine: PKIEngine, raw: bytes, ocsp_request: ocsp.OCSPRequest, nonce: x509.OCSPNonce | None, issuer: LoadedIssuer
+    engine: PKIEngine,
+    request_der: bytes,
+    ocsp_request: ocsp.OCSPRequest,
+    nonce: x509.OCSPNonce | None,
+    issuer: LoadedIssuer,
 ) -> Response:
     config = engine.get_crl_config()
     now = engine.now()
     revocation = engine.view.get_checked(
-        REVOKED + format_serial_key(ocsp_request.serial_number), records.decode_revoked
+        REVOKED_PREFIX + format_serial_key(ocsp_request.serial_number), records.decode_revocation
     )
     if revocation is not None and revocation.ca_id != issuer.ca_id:
         revocation = None
-    cached = engine.ocsp_cache.get(raw)
+    cached = engine.ocsp_cache.get(request_der)
     if cached is not None and cached[1:4] != (issuer, revocation, config.ocsp_expiry):
         cached = None
     if cached is not None and now <= cached.refresh_at:
         return _build_response(cached.der)
-    expiry = int(parse_duration(config.ocsp_expiry))
+    validity_seconds = int(parse_duration(config.ocsp_expiry))
     revocation_signer = find_revocation_signer(engine, issuer.ca_id, "ocsp-signing")
     if revocation_signer is None:
         return _build_error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    times = now, now + expiry if expiry else None
+    times = now, now + validity_seconds if validity_seconds else None
     body = encode_response_data(ocsp_request, nonce, revocation, issuer.compute_ocsp_hashes(_SHA1)[1], times)
     response_der = await _sign_response(engine, revocation_signer, body)
     if response_der is None:
@@ -125,8 +129,8 @@ async def _build_status_response(
     if nonce is None:
         if len(engine.ocsp_cache) >= CACHE_ENTRIES_MAX:
             engine.ocsp_cache.clear()
-        engine.ocsp_cache[raw] = CachedOCSPResponse(
-            now + expiry // 2, issuer, revocation, config.ocsp_expiry, response_der, now + expiry
+        engine.ocsp_cache[request_der] = CachedOCSPResponse(
+            now + validity_seconds // 2, issuer, revocation, config.ocsp_expiry, response_der, now + validity_seconds
         )
     return _build_response(response_der)
 

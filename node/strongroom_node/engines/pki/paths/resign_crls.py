@@ -32,8 +32,8 @@ from strongroom_node.sdk.response import Response
 ENTRIES_MAX: Final = 100_000
 """Maximum entries per CRL. A CRL of that size takes more than a second to build in a thread."""
 
-_ALGORITHM_MEMBER: Final = 1
-_ISSUER_MEMBER: Final = 2
+_ALGORITHM_MEMBER_INDEX: Final = 1
+_ISSUER_MEMBER_INDEX: Final = 2
 """Member positions in a TBSCertList. The issuer name is set after encoding, because the library would re-encode it."""
 
 CRLEntries = dict[int, x509.RevokedCertificate]
@@ -145,8 +145,8 @@ def _parse_extensions(value: object) -> Extensions:
     return list(parsed.values())
 
 
-def _check_entry_count(length: int) -> None:
-    if length > ENTRIES_MAX:
+def _check_entry_count(count: int) -> None:
+    if count > ENTRIES_MAX:
         raise BadRequest(f"a CRL signed through this endpoint can have at most {ENTRIES_MAX} entries")
 
 
@@ -180,7 +180,7 @@ async def _handle_signing_request(
         _prepare_crl, revocation_signer, generated_extensions, (now, now + validity_seconds), parse_entries, inputs
     )
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
-    der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER), signature)
+    der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER_INDEX), signature)
     return Response(
         data={"crl": encode_base64(der) if output_format == "der" else encode_pem(CRL_PEM_LABEL, der) + "\n"},
         warnings=warnings,
@@ -207,8 +207,8 @@ def _prepare_crl(
     signer, options = revocation_signer
     # The library encodes a CRL only when it signs it. The issuer's key may be external, so a throwaway key signs here.
     body = builder.sign(Ed25519PrivateKey.generate(), None).tbs_certlist_bytes
-    body = replace_member(body, _ALGORITHM_MEMBER, signer.get_algorithm(options).identifier)
-    body = replace_member(body, _ISSUER_MEMBER, signer.name.public_bytes())
+    body = replace_member(body, _ALGORITHM_MEMBER_INDEX, signer.get_algorithm(options).identifier)
+    body = replace_member(body, _ISSUER_MEMBER_INDEX, signer.name.public_bytes())
     incremental_signer = IncrementalSigner(signer, options)
     incremental_signer.update(body)
     return body, incremental_signer, warnings

@@ -1,4 +1,4 @@
-"""Certificate revocation: by an operator, by the holder of the private key, or through a lease."""
+"""Certificate revocation: by an operator, by the holder of the private key, or by revoking its lease."""
 
 from typing import Final
 
@@ -7,10 +7,10 @@ import structlog
 
 from strongroom_node.engines.pki import records, responses
 from strongroom_node.engines.pki.crl_publisher import (
-    REVOKED,
+    REVOKED_PREFIX,
 )
 from strongroom_node.engines.pki.engine import (
-    CERTIFICATES,
+    CERTIFICATE_PREFIX,
     ISSUER_DIRECTORY,
     ISSUING,
     LoadedIssuer,
@@ -66,13 +66,15 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
     certificate, issuer_id = await _find_certificate(engine, request)
     try:
         blocks = [
-            block for block in parse_pem_blocks(request.get("private_key", "")) if block.label in keypair.PRIVATE_LABELS
+            block
+            for block in parse_pem_blocks(request.get("private_key", ""))
+            if block.label in keypair.PRIVATE_KEY_PEM_LABELS
         ]
     except ValueError:
         blocks = []
     if len(blocks) != 1:
         if text := request.get("private_key", ""):
-            select_block(text, "private_key", keypair.PRIVATE_LABELS, _KEY_REQUIRED)
+            select_block(text, "private_key", keypair.PRIVATE_KEY_PEM_LABELS, _KEY_REQUIRED)
         raise BadRequest(f"{_KEY_REQUIRED}.")
     private = keypair.parse_private_key(blocks[0])
     try:
@@ -81,8 +83,8 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
         is_same_key = False
     if not is_same_key:
         raise BadRequest(_KEY_MISMATCH)
-    # Equal public keys prove nothing: a private key can be forged around any certificate's public key.
-    await engine.run(private, keypair.validate_private, private)
+    # Equal public keys prove nothing: a forged private key can embed any certificate's public key.
+    await engine.run(private, keypair.validate_key_pair, private)
     return await _revoke_or_defer(engine, certificate, issuer_id)
 
 
@@ -98,7 +100,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
 
 
 async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
-    """Revoke the deferred certificates whose issuer has been imported again, and return the warnings."""
+    """Complete the deferred revocations of certificates whose issuer has been imported again. Return warnings."""
     warnings: list[str] = []
     for serial in engine.view.list_page(DEFERRED_REVOCATIONS):
         try:
@@ -136,7 +138,7 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
     if (match := find_stored_certificate(engine, certificate.serial_number)) and match[0] == certificate:
         return match
     issuer_id = await find_signing_issuer(engine, certificate)
-    request.stores_input = not engine.view.index_of(CERTIFICATES + format_serial_key(certificate.serial_number))
+    request.stores_input = not engine.view.index_of(CERTIFICATE_PREFIX + format_serial_key(certificate.serial_number))
     return certificate, issuer_id
 
 
@@ -165,7 +167,7 @@ def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tupl
         return "", ["The CA that signed this issuer is not in this mount: revoke the certificate at that CA too."]
     parent_id, serial = issuer.stored.chain[1], issuer.certificate.serial_number
     ca_id = load_issuer(tx, parent_id).ca_id
-    existing_revocation = tx.get_checked(REVOKED + format_serial_key(serial), records.decode_revoked)
+    existing_revocation = tx.get_checked(REVOKED_PREFIX + format_serial_key(serial), records.decode_revocation)
     if existing_revocation is None:
         record_revocation(
             tx, serial, RevocationRecord(ca_id=ca_id, time=now, not_after=issuer.not_after, issuer=parent_id)

@@ -48,7 +48,7 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
 
 
 def describe_role(role: Role) -> dict[str, Any]:
-    """Return a role as it was written."""
+    """Return a role's response data, with the `key_bits` that the operator set even if the key type ignores it."""
     data = records.describe_record(role)
     data["key_bits"] = data.pop("unused_key_bits") or role.key_bits
     return data

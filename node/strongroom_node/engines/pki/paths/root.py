@@ -20,9 +20,9 @@ from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, KEY_DIRECTORY, 
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.formats import add_private_key, build_certificate_data, check_format, strip_pem_armor
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.issuance import evaluate_role
+from strongroom_node.engines.pki.issuance import evaluate_against_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
-from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_warnings
+from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_field_warnings
 from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
@@ -60,7 +60,7 @@ async def _generate_or_load_key(engine: PKIEngine, request: Request) -> SigningK
 
 
 async def _approve_ca_request(engine: PKIEngine, request: Request, role: Role) -> ApprovedRequest:
-    decision = await evaluate_role(
+    decision = await evaluate_against_role(
         engine, role, parse_certificate_request(request, role), "", engine.get_validity_limits(), engine.now()
     )
     if not isinstance(decision, ApprovedRequest):
@@ -79,7 +79,7 @@ def _create_signer(template: CertificateTemplate, key: SigningKey) -> CASigner:
 
 
 def _list_key_warnings(request: Request) -> list[str]:
-    return list_unused_key_warnings(request, _get_key_source(request))
+    return list_unused_key_field_warnings(request, _get_key_source(request))
 
 
 def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
@@ -140,7 +140,7 @@ def _add_root_warnings(response: Response, template: CertificateTemplate, urls: 
         response.warn(
             "This issuer certificate has no subject; many clients will reject the certificates that it issues."
         )
-    if urls.is_empty:
+    if urls.lacks_aia_urls:
         response.warn(NO_AIA_WARNING)
 
 
@@ -176,7 +176,7 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
             "The constraints in the CSR are not applied automatically: sign it with use_csr_values=true, "
             "or set them again in the signing request."
         )
-    if engine.get_mount_urls().is_empty:
+    if engine.get_mount_urls().lacks_aia_urls:
         response.warn(
             f"{NO_AIA_WARNING} Since this certificate is an intermediate, it might be useful to regenerate this "
             "certificate after fixing this problem for the root mount."

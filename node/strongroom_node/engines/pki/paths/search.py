@@ -1,4 +1,4 @@
-"""Listing and search of issued certificates: by serial number, name, issuer, role, expiry and missing renewal."""
+"""Listing and search of issued certificates: by serial number, name, issuer, role, expiry and renewal status."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -6,12 +6,17 @@ from typing import Any, Final
 from cryptography import x509
 
 from strongroom_node.engines.pki import records, responses
-from strongroom_node.engines.pki.crl_publisher import REVOKED
-from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, NAME_INDEX, build_name_prefix, extract_indexed_names
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
-from strongroom_node.engines.pki.x509.serials import MINUTE_DIGITS, format_serial, format_serial_key, parse_serial
+from strongroom_node.engines.pki.x509.serials import (
+    MINUTE_PREFIX_DIGITS,
+    format_serial,
+    format_serial_key,
+    parse_serial,
+)
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.errors import BadRequest
@@ -32,17 +37,17 @@ REPLACEMENT_CANDIDATES_MAX: Final = 100
 
 async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of all stored certificates."""
-    return await _list_serials(engine, request, CERTIFICATES, LIST_MAX)
+    return await _list_serials(engine, request, CERTIFICATE_PREFIX, LIST_MAX)
 
 
 async def list_revoked(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of revoked certificates."""
-    return await _list_serials(engine, request, REVOKED, LIST_MAX)
+    return await _list_serials(engine, request, REVOKED_PREFIX, LIST_MAX)
 
 
 async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     """List the stored certificates like `certs`, with the details of each."""
-    response = await _list_serials(engine, request, CERTIFICATES, DETAILS_MAX)
+    response = await _list_serials(engine, request, CERTIFICATE_PREFIX, DETAILS_MAX)
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
     details = {
         text: _load_details(engine, format_serial_key(parse_serial(text) or 0)) async for text in pace(serials, cost=5)
@@ -69,7 +74,7 @@ async def _list_serials(engine: PKIEngine, request: Request, prefix: str, keys_m
 
 
 def _load_details(engine: PKIEngine, serial: str) -> dict[str, Any] | None:
-    packed = engine.view.get(CERTIFICATES + serial)
+    packed = engine.view.get(CERTIFICATE_PREFIX + serial)
     if packed is None:
         return None
     stored = records.decode_certificate(packed)
@@ -87,7 +92,7 @@ def _describe_certificate(
         "issuer_id": stored.issuer,
         "role": stored.role,
         "requester": stored.requester,
-        "revoked": engine.view.index_of(REVOKED + serial) > 0,
+        "revoked": engine.view.index_of(REVOKED_PREFIX + serial) > 0,
     }
 
 
@@ -101,11 +106,11 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
     issuer_id = engine.find_issuer(request.fields["issuer"]) if request.has("issuer") else ""
     results: dict[str, dict[str, Any]] = {}
     next_cursor, seen_serials, latest_serials_by_name = "", set[str](), dict[str, list[str]]()
-    for number, cursor in enumerate(_scan_index(engine, request, now)):
-        if len(results) == limit or number == DETAILS_MAX:
+    for scanned_count, cursor in enumerate(_scan_index(engine, request, now)):
+        if len(results) == limit or scanned_count == DETAILS_MAX:
             break
         next_cursor, serial = cursor, cursor.rpartition("/")[2]
-        packed = None if serial in seen_serials else engine.view.get(CERTIFICATES + serial)
+        packed = None if serial in seen_serials else engine.view.get(CERTIFICATE_PREFIX + serial)
         seen_serials.add(serial)
         if packed is None:
             continue
@@ -122,7 +127,7 @@ async def search(engine: PKIEngine, request: Request) -> Response | None:
             break  # the remaining certificates expire even later
         if expires_too_late or not_after < now:
             continue
-        if request.get("unreplaced", False) and _has_newer_certificate(
+        if request.get("unreplaced", False) and _has_replacement_certificate(
             engine, certificate, not_after, latest_serials_by_name
         ):
             continue
@@ -160,7 +165,7 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
         after = keys[-1]
 
 
-def _has_newer_certificate(
+def _has_replacement_certificate(
     engine: PKIEngine, certificate: ParsedCertificate, not_after: int, latest_serials_by_name: dict[str, list[str]]
 ) -> bool:
     """Return whether an unrevoked certificate that expires later covers all names of this one.
@@ -171,7 +176,7 @@ def _has_newer_certificate(
     if not names:
         return False
     own_serial = format_serial_key(certificate.serial_number)
-    earliest_serial_prefix = own_serial[:MINUTE_DIGITS]  # allow for seconds of clock skew between nodes
+    earliest_serial_prefix = own_serial[:MINUTE_PREFIX_DIGITS]  # allow for seconds of clock skew between nodes
     prefix = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
     if prefix not in latest_serials_by_name:
         serials = [name for name in engine.view.list_page(prefix) if not name.endswith("/")]  # skip subdomains
@@ -179,10 +184,10 @@ def _has_newer_certificate(
     for serial in latest_serials_by_name[prefix]:
         if serial < earliest_serial_prefix:
             break
-        if serial == own_serial or engine.view.index_of(REVOKED + serial):
+        if serial == own_serial or engine.view.index_of(REVOKED_PREFIX + serial):
             continue
         if all(engine.view.index_of(f"{NAME_INDEX}{build_name_prefix(name)}/{serial}") for name in names[1:]):
-            other = records.decode_certificate(engine.view.get(CERTIFICATES + serial) or b"")
+            other = records.decode_certificate(engine.view.get(CERTIFICATE_PREFIX + serial) or b"")
             if ParsedCertificate(other.certificate).not_valid_after_utc.timestamp() > not_after:
                 return True
     return False

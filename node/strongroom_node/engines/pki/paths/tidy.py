@@ -14,7 +14,7 @@ import msgspec
 from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.acme.records import ACCOUNTS_PER_TRANSACTION_MAX, delete_expired_accounts
 from strongroom_node.engines.pki.chains import SignatureChecks
-from strongroom_node.engines.pki.crl_publisher import REVOKED
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, PKIEngine, load_directory, load_issuer
 from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, delete_certificate
@@ -161,21 +161,21 @@ def _tidy_page(
     buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
     cutoff_key = f"{now - min(buffers):010x}" if buffers else ""
     keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.last_key, PAGE_MAX) if key < cutoff_key]
-    certificates = revocations = 0
+    deleted_certificates = deleted_revocations = 0
     for key in keys:
         expiry_hex, _, serial = key.partition("/")
-        not_after, is_revoked = int(expiry_hex, 16), tx.get(REVOKED + serial) is not None
+        not_after, is_revoked = int(expiry_hex, 16), tx.get(REVOKED_PREFIX + serial) is not None
         if _may_delete_certificate(options, not_after, now, is_revoked=is_revoked):
             delete_certificate(tx, not_after, serial)
             if is_revoked:
-                tx.delete(REVOKED + serial)
-            revocations += is_revoked
-            certificates += not is_revoked
+                tx.delete(REVOKED_PREFIX + serial)
+            deleted_revocations += is_revoked
+            deleted_certificates += not is_revoked
     status = msgspec.structs.replace(
         status,
         last_key=keys[-1] if keys else status.last_key,
-        deleted_certificate_count=status.deleted_certificate_count + certificates,
-        deleted_revocation_count=status.deleted_revocation_count + revocations,
+        deleted_certificate_count=status.deleted_certificate_count + deleted_certificates,
+        deleted_revocation_count=status.deleted_revocation_count + deleted_revocations,
     )
     if len(keys) == PAGE_MAX:
         return status
@@ -353,11 +353,11 @@ def _update_auto_tidy(before: AutoTidyConfig | None, request: Request) -> AutoTi
             "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run "
             f"({' / '.join(TARGETS)})."
         )
-    return msgspec.structs.replace(config, interval_duration=config.interval_duration or _ZERO_INTERVAL_SECONDS)
+    return msgspec.structs.replace(config, interval_duration=config.interval_duration or _FALLBACK_INTERVAL_SECONDS)
 
 
-_ZERO_INTERVAL_SECONDS: Final = 60
-"""The interval that replaces an `interval_duration` of 0, with which Vault tidies once a minute."""
+_FALLBACK_INTERVAL_SECONDS: Final = 60
+"""The interval that is used if `interval_duration` is 0. Vault tidies once a minute in that case."""
 _NO_DELAY_REASON: Final = "tidy runs in small batches and yields to other requests, so it needs no delay"
 _NO_REPLICATION_REASON: Final = "performance replication is not supported"
 _NO_COUNTS_REASON: Final = "stored certificates are not counted; list `certs` or read `inventory`"

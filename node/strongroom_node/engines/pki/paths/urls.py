@@ -95,9 +95,9 @@ def _update_cluster(before: ClusterURLs | None, request: Request) -> ClusterURLs
         if url and not is_url(url):
             raise BadRequest(f"invalid, non-URL {name} given to cluster: {url[:200]}")
     before = before or ClusterURLs()
-    written = before.as_written | {name: request.fields[name] for name in changes}
+    original_urls = before.as_written | {name: request.fields[name] for name in changes}
     return apply_request_fields(
-        before, request, **changes, as_written={name: url for name, url in written.items() if url[-1:] == "/"}
+        before, request, **changes, as_written={name: url for name, url in original_urls.items() if url[-1:] == "/"}
     )
 
 

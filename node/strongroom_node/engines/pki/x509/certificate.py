@@ -100,8 +100,8 @@ class ParsedCertificate:
         """Load the subject's key, which must be RSA, EC, Ed25519 or ML-DSA."""
         return load_public_key(self.key_info)
 
-    def as_responder(self) -> x509.Certificate:
-        """Return a stub certificate with only this one's key, which is all that the library's OCSP builder reads."""
+    def build_ocsp_responder_stub(self) -> x509.Certificate:
+        """Return a stub certificate with only the public key, which is all that the library's OCSP builder reads."""
         validity = der.encode_element(der.SEQUENCE, der.encode_time(0) * 2)
         fields = (
             der.encode_integer(1),

@@ -59,17 +59,17 @@ def build_crl_skeleton(
     return CRLSkeleton(before, encode_explicit(0, encode_element(SEQUENCE, extensions)), algorithm)
 
 
-def encode_tbs_prefix(skeleton: CRLSkeleton, entries_bytes: int) -> bytes:
+def encode_tbs_prefix(skeleton: CRLSkeleton, entries_length: int) -> bytes:
     """Encode the TBSCertList up to its first entry."""
-    header = skeleton.before_entries + (encode_header(SEQUENCE, entries_bytes) if entries_bytes else b"")
-    return encode_header(SEQUENCE, len(header) + entries_bytes + len(skeleton.after_entries)) + header
+    header = skeleton.before_entries + (encode_header(SEQUENCE, entries_length) if entries_length else b"")
+    return encode_header(SEQUENCE, len(header) + entries_length + len(skeleton.after_entries)) + header
 
 
-def encode_crl_envelope(skeleton: CRLSkeleton, entries_bytes: int, signature: bytes) -> tuple[bytes, bytes]:
+def encode_crl_envelope(skeleton: CRLSkeleton, entries_length: int, signature: bytes) -> tuple[bytes, bytes]:
     """Return the bytes that precede and follow the entries of a signed CRL."""
-    header = encode_tbs_prefix(skeleton, entries_bytes)
+    header = encode_tbs_prefix(skeleton, entries_length)
     trailer = skeleton.after_entries + skeleton.algorithm + encode_bit_string(signature)
-    return encode_header(SEQUENCE, len(header) + entries_bytes + len(trailer)) + header, trailer
+    return encode_header(SEQUENCE, len(header) + entries_length + len(trailer)) + header, trailer
 
 
 class IncrementalSigner:

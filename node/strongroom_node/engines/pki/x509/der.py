@@ -48,7 +48,7 @@ class Element(NamedTuple):
 
 @lru_cache(maxsize=_CACHED_HEADERS_MAX)
 def encode_header(tag: int, length: int) -> bytes:
-    """Encode an element's tag and length. Cached, because most of a certificate's 15 headers recur in the next."""
+    """Encode an element's tag and length. Cached: a certificate has 15 headers, mostly equal across certificates."""
     if length < 128:
         return bytes((tag, length))
     size = (length.bit_length() + 7) // 8
@@ -148,9 +148,9 @@ def split_elements(data: bytes, description: str, limit: int = ELEMENTS_MAX) -> 
             raise DERInvalid(f"{description} is truncated")
         tag, length = data[start], data[start + 1]
         if length & 0x80:
-            digits = data[offset : offset + (length & 0x7F)]
-            offset, length = offset + (length & 0x7F), int.from_bytes(digits)
-            if offset <= size and (length < 0x80 or not digits[0]):
+            length_bytes = data[offset : offset + (length & 0x7F)]
+            offset, length = offset + (length & 0x7F), int.from_bytes(length_bytes)
+            if offset <= size and (length < 0x80 or not length_bytes[0]):
                 raise DERInvalid(f"{description} has an indefinite or padded length: it is BER, not DER")
         if offset + length > size:
             raise DERInvalid(f"{description} is truncated")

@@ -63,7 +63,7 @@ class GeneralName(NamedTuple):
 
 
 class BasicConstraints(NamedTuple):
-    """Whether a certificate is a CA's, and how many CAs may follow it (None: any number)."""
+    """The basicConstraints extension: the CA flag, and the maximum path length (None: unlimited)."""
 
     is_ca: bool
     path_length: int | None = None

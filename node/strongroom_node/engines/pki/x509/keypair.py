@@ -32,7 +32,7 @@ class ExternalKey:
     public: PublicKey
 
     def public_key(self) -> PublicKey:
-        """Return the public key, as a private key does."""
+        """Return the public key, like the `public_key` method of a private key."""
         return self.public
 
 
@@ -67,11 +67,11 @@ _CLASSES_BY_KEY_TYPE: Final[dict[str, tuple[type, ...]]] = {
     "mldsa": (*PRIVATE_KEY_CLASSES.values(), *PUBLIC_KEY_CLASSES.values()),
 }
 _BITS_DEFAULT: Final = {"rsa": 2048, "ec": 256, "mldsa": 44}
-_SIZES: Final = {"rsa": RSA_BITS, "ec": tuple(CURVES), "mldsa": tuple(PRIVATE_KEY_CLASSES)}
-_UNCOMPRESSED: Final = b"\x04"
+_VALID_BITS_BY_KEY_TYPE: Final = {"rsa": RSA_BITS, "ec": tuple(CURVES), "mldsa": tuple(PRIVATE_KEY_CLASSES)}
+_UNCOMPRESSED_POINT_PREFIX: Final = b"\x04"
 """The first byte of an uncompressed point (SEC 1, section 2.3.3)."""
 _TRADITIONAL_PEM_LABELS: Final = {"rsa": "RSA PRIVATE KEY", "ec": "EC PRIVATE KEY"}
-PRIVATE_LABELS: Final = ("PRIVATE KEY", *_TRADITIONAL_PEM_LABELS.values())
+PRIVATE_KEY_PEM_LABELS: Final = ("PRIVATE KEY", *_TRADITIONAL_PEM_LABELS.values())
 PSS_ONLY_ERROR: Final = (
     "a CA key that is restricted to RSA-PSS (id-RSASSA-PSS) is not supported; use a plain RSA key with use_pss=true"
 )
@@ -86,7 +86,7 @@ def parse_key_spec(key_type: str, bits: int) -> KeySpec:
     bits = bits or _BITS_DEFAULT[key_type]
     if key_type == "rsa" and bits < RSA_BITS_MIN:
         raise BadRequest(f"RSA keys < {RSA_BITS_MIN} bits are unsafe and not supported: got {bits}")
-    if bits not in _SIZES[key_type]:
+    if bits not in _VALID_BITS_BY_KEY_TYPE[key_type]:
         raise BadRequest(
             f"unsupported bit length for {'ML-DSA' if key_type == 'mldsa' else key_type.upper()} key: {bits}"
         )
@@ -162,7 +162,7 @@ def canonicalize_public_der(key: PublicKey, key_spec: KeySpec, encoded: bytes) -
     """Return the canonical SubjectPublicKeyInfo of a key parsed from `encoded`, reusing those bytes if possible."""
     if key_spec.type == "ec":
         prefix, size = _compute_point_prefix(key_spec.bits)
-        if len(encoded) == len(prefix) + size and encoded.startswith(prefix + _UNCOMPRESSED):
+        if len(encoded) == len(prefix) + size and encoded.startswith(prefix + _UNCOMPRESSED_POINT_PREFIX):
             return encoded
     return encode_public_der(key)
 
@@ -187,7 +187,7 @@ def load_public_der(der: bytes) -> PublicKey:
 def parse_private_key(block: Block) -> PrivateKey:
     """Parse a request's private key and check its type and size. Raises BadRequest.
 
-    This does not verify that the private key matches its public key; `validate_private` does.
+    This does not verify that the private key matches its public key; `validate_key_pair` does.
     """
     try:
         key = load_private_key(block.der)
@@ -203,7 +203,7 @@ def parse_private_key(block: Block) -> PrivateKey:
     return cast("PrivateKey", key)
 
 
-def validate_private(key: PrivateKey) -> None:
+def validate_key_pair(key: PrivateKey) -> None:
     """Verify with a test signature that a private key belongs to its public key. Blocks; raises BadRequest."""
     try:
         validate_private_key(key)
@@ -216,7 +216,7 @@ def parse_ca_key(block: Block) -> PrivateKey:
     if is_pss_only(block.der):
         raise BadRequest(f"unable to import the private key: {PSS_ONLY_ERROR}")
     key = parse_private_key(block)
-    validate_private(key)
+    validate_key_pair(key)
     return key
 
 

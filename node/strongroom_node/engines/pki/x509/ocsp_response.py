@@ -50,7 +50,7 @@ def encode_successful_response(basic_response: bytes) -> bytes:
 
 
 def _encode_certificate_id(request: ocsp.OCSPRequest) -> bytes:
-    """Encode the CertID from its values, so that the CA signs no other bytes that the client has chosen."""
+    """Re-encode the CertID from its parsed fields, so that a client cannot add other bytes to the signed response."""
     builder = ocsp.OCSPRequestBuilder().add_certificate_by_hash(
         request.issuer_name_hash, request.issuer_key_hash, request.serial_number, request.hash_algorithm
     )

@@ -8,7 +8,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 SERIAL_DIGITS: Final = 40
 """Hexadecimal digits of the 20 bytes that RFC 5280, section 4.1.2.2, allows."""
 
-MINUTE_DIGITS: Final = 8
+MINUTE_PREFIX_DIGITS: Final = 8
 """Number of leading digits that encode the minute of issuance, in serial numbers that this engine generated."""
 
 _SERIAL_PATTERN: Final = re.compile(rf"[0-9A-Fa-f]{{1,{SERIAL_DIGITS}}}")

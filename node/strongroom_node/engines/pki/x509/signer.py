@@ -74,10 +74,12 @@ class CASigner:
         issuer, key_id = self.encoded_issuer
         subject_key_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in template.extensions:
-            point = der.get_member(key, 1)
+            key_bit_string = der.get_member(key, 1)
             subject_key_id = (
                 _SUBJECT_KEY_ID_PREFIX
-                + hashlib.sha1(point[der.find_content_offset(point) + 1 :], usedforsecurity=False).digest()
+                + hashlib.sha1(
+                    key_bit_string[der.find_content_offset(key_bit_string) + 1 :], usedforsecurity=False
+                ).digest()
             )
         extensions = b"".join((*template.extensions.values(), subject_key_id, key_id))
         fields = (
@@ -113,7 +115,7 @@ class CASigner:
         return der.encode_signed(body, algorithm.identifier, (yield from self.sign(body, algorithm)))
 
     def sign(self, data: bytes, algorithm: SignatureAlgorithm) -> Steps[bytes]:
-        """Sign `data`. A local key signs in a separate step; for an external key, yield a `SignatureRequest`."""
+        """Sign `data`. A local key first yields to the batch scheduler; an external key yields a `SignatureRequest`."""
         key = self.key
         if isinstance(key, ExternalKey):
             signature: bytes = yield SignatureRequest(data, algorithm.scheme)

@@ -81,7 +81,7 @@ _UNCOPIED_EXTENSIONS: Final = ISSUER_EXTENSIONS | {
 Extensions = dict[x509.ObjectIdentifier, bytes]
 """DER-encoded extensions by OID."""
 
-NO_VALIDITY: Final = ValidityPeriod(0, 1)
+PLACEHOLDER_VALIDITY: Final = ValidityPeriod(0, 1)
 """A placeholder, until the validity period is computed."""
 
 
@@ -97,7 +97,7 @@ class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
     uris: tuple[str, ...]
     user_ids: tuple[str, ...]
     other_sans: tuple[tuple[str, str], ...] = msgspec.field(name="others", default=())
-    validity: ValidityPeriod = msgspec.field(name="lifetime", default=NO_VALIDITY)
+    validity: ValidityPeriod = msgspec.field(name="lifetime", default=PLACEHOLDER_VALIDITY)
     warnings: tuple[str, ...] = ()
 
 

@@ -11,7 +11,7 @@ from strongroom_node.sdk.parsing.durations import format_duration
 
 NOT_BEFORE_BOUNDS: Final = ("permit", "duration", "forbid")
 NOT_AFTER_BOUNDS: Final = ("permit", "ttl-limited", "forbid")
-LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
+LEAF_NOT_AFTER_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
 
 _EARLIEST_TIME: Final = -631_152_000
 """The start of 1950, the earliest time in a certificate (RFC 5280, section 4.1.2.5)."""
@@ -158,7 +158,7 @@ def _choose_not_after(
 
 @lru_cache(maxsize=_CACHED_WARNINGS_MAX)
 def _format_ttl_warning(ttl: int, max_ttl: int) -> tuple[str, ...]:
-    """Format the warning for a capped TTL. Cached: a role with only `max_ttl` causes it on nearly every request."""
+    """Format the warning for a capped TTL. Cached: if a role sets only `max_ttl`, most requests get it."""
     message = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(max_ttl)}"'
     return (f"{message}, so maxTTL is being used",)
 

@@ -180,7 +180,7 @@ class RSAVersion(SigningVersion):
                 signature,
                 options.compute_digest(data),
                 self._select_signature_padding(options, is_signing=False),
-                _select_prehash(options),  # type: ignore[arg-type]  # the stub forgot NoDigestInfo, which the library takes
+                _select_prehash(options),  # type: ignore[arg-type]  # the stub omits NoDigestInfo, which is accepted
             )
         except InvalidSignature:
             return False

@@ -111,7 +111,7 @@ class ExternalVersion:
         return await self._keys.encrypt(self._reference, plaintext, associated_data)
 
     async def decrypt(self, ciphertext: bytes, associated_data: bytes, padding: str | None) -> bytes:
-        """Decrypt in the HSM. The pin is checked too, or the caller could use a key that replaced the pinned one."""
+        """Decrypt in the HSM. Check the pin first, so that the caller cannot use a key that replaced the pinned one."""
         _require_default_padding(padding)
         await self._check_pin()
         return await self._keys.decrypt(self._reference, ciphertext, associated_data)

@@ -41,7 +41,7 @@ _NO_FEDERATION: Final = (
 )
 ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
     **SCHEDULED_ROTATION_FIELDS,
-    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # if ignored, the wrong identity is used
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     "role_arn": Ignored(_NO_FEDERATION, default=""),
 }
@@ -252,7 +252,7 @@ def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavail
 
 
 def _parse_xml(body: bytes) -> ET.Element | None:
-    """Parse XML, or return None. Declarations are rejected: entities could expand to gigabytes, or read files."""
+    """Parse XML, or return None. DTDs are rejected: entities could expand to gigabytes, or read files."""
     try:
         text = body.decode()
         return None if "<!" in text else ET.fromstring(text)  # noqa: S314 - see above

@@ -155,7 +155,7 @@ class AzureClient:
         self.rest = rest
         self._tokens: dict[str, TokenCache] = {}
 
-    def get_tokens(self, resource: str) -> TokenCache:
+    def get_token_cache(self, resource: str) -> TokenCache:
         """Return the token cache of a resource, such as `https://vault.azure.net`."""
         if resource not in self._tokens:
             self._tokens[resource] = TokenCache(partial(self._fetch_token, resource), self.rest.clock)
@@ -164,9 +164,9 @@ class AzureClient:
     async def call_graph(self, method: str, path: str, **options: Any) -> dict[str, Any]:
         """Call Microsoft Graph v1.0. `path` is escaped and starts with a slash."""
         graph = self.credentials.environment.graph
-        return await self.rest.call(method, f"{graph}/v1.0{path}", tokens=self.get_tokens(graph), **options)
+        return await self.rest.call(method, f"{graph}/v1.0{path}", tokens=self.get_token_cache(graph), **options)
 
-    async def find_graph(self, path: str, *, operation: str) -> dict[str, Any] | None:
+    async def find_graph_object(self, path: str, *, operation: str) -> dict[str, Any] | None:
         """Return a Graph object, or None if it does not exist or has not replicated yet."""
         try:
             return await self.call_graph("GET", path, operation=operation)
@@ -178,7 +178,7 @@ class AzureClient:
     async def list_graph(self, path: str, **options: Any) -> list[dict[str, Any]]:
         """Return all items of a Graph collection."""
         graph = self.credentials.environment.graph
-        return await self.rest.list_items(f"{graph}/v1.0{path}", "value", tokens=self.get_tokens(graph), **options)
+        return await self.rest.list_items(f"{graph}/v1.0{path}", "value", tokens=self.get_token_cache(graph), **options)
 
     async def call_arm(self, method: str, resource_id: str, api_version: str, **options: Any) -> dict[str, Any]:
         """Call Resource Manager for an unescaped resource ID."""
@@ -192,12 +192,12 @@ class AzureClient:
 
     async def call_key_vault(self, method: str, url: str, **options: Any) -> dict[str, Any]:
         """Call a Key Vault or a Managed HSM. The token is for the URL's parent domain, such as `vault.azure.net`."""
-        tokens = self.get_tokens("https://" + (urlsplit(url).hostname or "").partition(".")[2])
+        tokens = self.get_token_cache("https://" + (urlsplit(url).hostname or "").partition(".")[2])
         return await self.rest.call(method, f"{url}?api-version={KEY_VAULT_API_VERSION}", tokens=tokens, **options)
 
     def _locate_resource(self, resource_id: str, api_version: str) -> tuple[str, TokenCache]:
         base = self.credentials.environment.resource_manager
-        return f"{base}{quote_resource_id(resource_id)}?api-version={quote(api_version)}", self.get_tokens(base)
+        return f"{base}{quote_resource_id(resource_id)}?api-version={quote(api_version)}", self.get_token_cache(base)
 
     async def _fetch_token(self, resource: str) -> AccessToken:
         credentials = self.credentials

@@ -23,7 +23,7 @@ ROOT_PASSWORD_TTL_SECONDS: Final = 4380 * 3600
 ID_CHARACTERS_MAX: Final = 256
 """The maximum length of a tenant ID, a client ID or a client secret. Real ones are shorter."""
 
-VARIABLES: Final = {
+ENVIRONMENT_VARIABLES: Final = {
     "tenant_id": "AZURE_TENANT_ID",
     "client_id": "AZURE_CLIENT_ID",
     "client_secret": "AZURE_CLIENT_SECRET",
@@ -44,7 +44,7 @@ CONFIG_FIELDS: Final[Mapping[str, Field]] = {
     ),
     "environment": Text("AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud."),
     "root_password_ttl": Duration("Lifetime of a secret that rotate-root creates.", default=ROOT_PASSWORD_TTL_SECONDS),
-    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # if ignored, the wrong identity is used
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     **root_schedule.FIELDS,
 }
@@ -118,9 +118,9 @@ class AzureEngine(Engine, Generic[Config]):
     """A mount that calls Azure with the credentials in its configuration."""
 
     config_records: Records[Config]
-    variables: ClassVar[Mapping[str, str]]
+    environment_variables: ClassVar[Mapping[str, str]]
     """The environment variable of each setting. The variables apply only to mounts in the root namespace."""
-    prefers_variables: ClassVar[bool]
+    prefers_environment_variables: ClassVar[bool]
     """Whether an environment variable takes precedence over the stored configuration."""
 
     def __init__(self, context: MountContext) -> None:
@@ -166,8 +166,14 @@ class AzureEngine(Engine, Generic[Config]):
     def get_setting(self, config: Config | None, name: str) -> str:
         """Return a setting from the configuration or from its environment variable."""
         configured = "" if config is None else str(getattr(config, name))
-        environment_value = os.environ.get(self.variables[name], "") if self.system.namespace.is_root else ""
-        return (environment_value or configured) if self.prefers_variables else (configured or environment_value)
+        environment_value = (
+            os.environ.get(self.environment_variables[name], "") if self.system.namespace.is_root else ""
+        )
+        return (
+            (environment_value or configured)
+            if self.prefers_environment_variables
+            else (configured or environment_value)
+        )
 
     def require_setting(self, config: Config | None, name: str) -> str:
         """Return a setting, or raise BadRequest if it is empty."""

@@ -40,7 +40,7 @@ async def add_password(client: AzureClient, object_id: str, name: str, expires_a
     return NewPassword(require_text(response, "keyId"), require_text(response, "secretText"))
 
 
-async def retry_addition(
+async def retry_add_password(
     client: AzureClient, add: Callable[[], Awaitable[NewPassword]], *, is_pending: Callable[[CloudError], bool]
 ) -> NewPassword:
     """Retry a call of `add_password` after server errors, and after errors for which `is_pending` is true."""
@@ -73,7 +73,7 @@ def parse_passwords(application: dict[str, Any]) -> list[dict[str, Any]]:
 async def find_passwords(client: AzureClient, object_id: str, name: str) -> list[str]:
     """Return the key IDs of the passwords with a display name. A deleted application has none."""
     path = f"/applications/{quote_segment(object_id)}"
-    application = await client.find_graph(path, operation="read an application")
+    application = await client.find_graph_object(path, operation="read an application")
     return [
         str(password["keyId"]) for password in parse_passwords(application or {}) if password.get("displayName") == name
     ]

@@ -28,7 +28,12 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation import root as root_rotation
 from strongroom_node.sdk.rotation import root_schedule
-from strongroom_node.sdk.rotation.root import LOST_KEY_SECONDS, RootKey, RootRotation, RootRotationEngine
+from strongroom_node.sdk.rotation.root import (
+    ORPHANED_KEY_DELETION_DELAY_SECONDS,
+    RootKey,
+    RootRotation,
+    RootRotationEngine,
+)
 from strongroom_storage.transaction import Transaction
 
 _UNKNOWN_OLD_SECRET: Final = (
@@ -111,21 +116,21 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         await self.record_attempt(change)
         with self.system.connection().track_call("make"):
             add = partial(self._add_password, client, change)
-            password = await azure_passwords.retry_addition(client, add, is_pending=azure_passwords.is_conflict)
+            password = await azure_passwords.retry_add_password(client, add, is_pending=azure_passwords.is_conflict)
         return replace(change, key_id=password.key_id, secret=password.secret, has_duplicates=password.has_duplicates)
 
     async def is_new_key_accepted(self, change: SecretRotation) -> bool:
         """Request a token with the new secret."""
         client = self._create_client(change, change.secret)
         try:
-            await client.get_tokens(client.credentials.environment.graph).get()
+            await client.get_token_cache(client.credentials.environment.graph).get()
         except SystemRejected:
             return False
         return True
 
     async def has_new_key(self, change: SecretRotation) -> bool:
         """Return whether the application has the new password. Assume so while Azure may still be replicating it."""
-        if self.system.now() < change.created_at + LOST_KEY_SECONDS:
+        if self.system.now() < change.created_at + ORPHANED_KEY_DELETION_DELAY_SECONDS:
             return True
         return bool(await azure_passwords.find_passwords(self._engine.get_client(), change.object_id, change.name))
 

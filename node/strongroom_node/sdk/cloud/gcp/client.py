@@ -58,7 +58,7 @@ EMAIL: Final = re.compile(r"[\w.+-]{1,100}@[\w.-]{1,150}", re.ASCII)
 class ServiceAccountKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The fields of a service account's JSON key file that are needed to act as the account.
 
-    `private_key` is empty for a placeholder, with which every call fails.
+    `private_key` is empty for a placeholder: a key file without a usable key. Every call with a placeholder fails.
     """
 
     client_email: str
@@ -89,7 +89,7 @@ def parse_key_file(text: str) -> ServiceAccountKey:
     return key
 
 
-def parse_placeholder(text: str) -> ServiceAccountKey:
+def parse_placeholder_key_file(text: str) -> ServiceAccountKey:
     """Parse a key file that lacks a usable key. Raises BadRequest unless it is JSON of a service account."""
     return _convert_key_fields(
         {"client_email": "", "private_key_id": ""} | _parse_key_fields(text) | {"private_key": ""}

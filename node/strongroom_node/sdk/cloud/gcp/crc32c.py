@@ -25,6 +25,6 @@ def compute_crc32c(content: bytes) -> int:
     return value ^ _MASK
 
 
-def encode_checked(name: str, content: bytes) -> dict[str, str]:
+def encode_with_checksum(name: str, content: bytes) -> dict[str, str]:
     """Return a field of a Cloud KMS request together with its checksum."""
     return {name: encode_base64(content), f"{name}Crc32c": str(compute_crc32c(content))}

@@ -87,7 +87,7 @@ def is_not_found(error: CloudError) -> bool:
     return error.status == 404
 
 
-def may_be_too_new(error: CloudError) -> bool:
+def may_be_propagating(error: CloudError) -> bool:
     """Return whether an error can mean that a new account has not replicated yet.
 
     Even with the project in the URL, GCP may then claim a missing permission, or reject the account as an argument.
@@ -96,7 +96,7 @@ def may_be_too_new(error: CloudError) -> bool:
     return is_not_found(error) or (error.status in {400, 403} and is_account_unknown)
 
 
-def is_key_limit(error: CloudError) -> bool:
+def may_be_key_limit_error(error: CloudError) -> bool:
     """Return whether the creation of a key may have failed because the account has `KEYS_MAX` keys."""
     return error.code in {"FAILED_PRECONDITION", "RESOURCE_EXHAUSTED"}
 

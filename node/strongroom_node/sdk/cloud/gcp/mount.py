@@ -13,7 +13,7 @@ from strongroom_node.sdk.cloud.gcp.client import (
     GCPClient,
     ServiceAccountKey,
     parse_key_file,
-    parse_placeholder,
+    parse_placeholder_key_file,
 )
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -22,7 +22,7 @@ from strongroom_node.sdk.fields import Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_empty_response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation import root as root_rotation
 from strongroom_node.sdk.rotation import root_schedule
 from strongroom_node.sdk.rotation.root import RootKey, RootRotation
@@ -42,7 +42,7 @@ CREDENTIAL_FIELDS: Final[Mapping[str, Field]] = {
         syntax="file",
     ),
     **root_schedule.FIELDS,
-    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would act as another principal
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # if ignored, the wrong identity is used
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     "service_account_email": Ignored(_NO_FEDERATION, default=""),
 }
@@ -124,7 +124,7 @@ class GCPMount(Engine):
         try:
             key = await self.system.run_blocking(parse_key_file, key_file) if key_file else None
         except BadRequest as error:
-            key, key_error = parse_placeholder(key_file), str(error)
+            key, key_error = parse_placeholder_key_file(key_file), str(error)
         with self.view.transaction() as tx:
             stored = self.config_records.get(tx)
             before: Config = stored or default
@@ -144,7 +144,7 @@ class GCPMount(Engine):
         await tx.commit()
         await self.system.retry_removals()
         return (
-            build_empty_response(f"{key_error}; calls to GCP will fail until the credentials are replaced")
+            build_warning_response(f"{key_error}; calls to GCP will fail until the credentials are replaced")
             if key_error
             else None
         )
@@ -155,7 +155,7 @@ class GCPMount(Engine):
 
 
 class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
-    """The rotation of the configured key. A key is orphaned if the create response is lost: we cannot name it."""
+    """The rotation of the configured key. If the create response is lost, the key is orphaned: its ID is unknown."""
 
     cloud = "GCP"
     overlap_seconds = 600.0  # one successful login does not prove that the new key has fully propagated
@@ -183,7 +183,9 @@ class ServiceAccountKeyRotation(RootRotation[GCPKeyChange]):
             new_key = await gcp_iam.create_key(self._gcp, self._locate_owner(old_key))
         except CloudError as error:
             hint = (
-                f" (a service account can have at most {gcp_iam.KEYS_MAX} keys)" if gcp_iam.is_key_limit(error) else ""
+                f" (a service account can have at most {gcp_iam.KEYS_MAX} keys)"
+                if gcp_iam.may_be_key_limit_error(error)
+                else ""
             )
             raise BadRequest(f"{error}{hint}") from None
         return GCPKeyChange(

@@ -27,14 +27,18 @@ _ACCESSOR_PREFIXES: Final = {_SHARED_PREFIX: "accessor/", _LOCAL_PREFIX: "access
 
 def convert(mount: SourceMount) -> None:
     """Convert the roles, each followed by its secret IDs."""
-    spellings = _read_name_spellings(mount)
+    mixed_case_names = _read_mixed_case_names(mount)
     salt = b"" if (salt_record := mount.get("salt")) is None else salt_record.peek()
     has_unreadable_roles = False
     for record in mount.scan("role/"):
         prefixes: list[str] = []
         with mount.item(f"role/{record.name}", "roles") as item:
             fields = item.read_json(record)
-            name = record.name if fields.boolean("lower_case_role_name") else spellings.get(record.name, record.name)
+            name = (
+                record.name
+                if fields.boolean("lower_case_role_name")
+                else mixed_case_names.get(record.name, record.name)
+            )
             digest = hmac.digest(fields.text("hmac_key").encode(), name.encode(), "sha256").hex()
             prefixes = [f"{prefix}{digest}/" for prefix in _ACCESSOR_PREFIXES]
             role = _read_role(fields)
@@ -52,16 +56,16 @@ def convert(mount: SourceMount) -> None:
     mount.discard(*_ACCESSOR_PREFIXES, *_ACCESSOR_PREFIXES.values(), "role_id/", "salt")
 
 
-def _read_name_spellings(mount: SourceMount) -> dict[str, str]:
+def _read_mixed_case_names(mount: SourceMount) -> dict[str, str]:
     """Return the mixed-case role names, keyed by their lowercase form. Vault before 0.9 hashed a name as typed."""
-    spellings = {}
+    names = {}
     for record in mount.scan("role_id/"):
         with mount.item(f"role_id/{record.name}") as item:
             name = item.read_json(record).text("name")
             if name != name.lower():
-                spellings[name.lower()] = name
+                names[name.lower()] = name
             raise Obsolete
-    return spellings
+    return names
 
 
 def _read_role(fields: JSONFields) -> Role:

@@ -7,25 +7,25 @@ from strongroom_node.auth.aws import config, documents, roles
 from strongroom_node.auth.aws.arn import parse_arn
 from strongroom_node.auth.aws.documents import CERTIFICATES, AWSCertificate
 from strongroom_node.auth.aws.engine import (
-    ACCOUNTS,
-    CLIENT,
+    CLIENT_CONFIG,
     EC2,
     IAM,
-    IDENTITY,
+    IDENTITY_CONFIG,
     ROLES,
+    STS_ROLES,
     ClientConfig,
     IdentityConfig,
     Role,
     STSRoleConfig,
     validate_account_number,
 )
-from strongroom_node.auth.aws.lists import ACCESS_LIST, DENY_LIST, TIDY, ListEntry, TidyConfig, put_entry
+from strongroom_node.auth.aws.lists import ACCESS_LIST, DENY_LIST, TIDY_CONFIGS, ListEntry, TidyConfig, put_entry
 from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule, reject_workload_identity
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.structs import read_list_or_single
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -46,18 +46,18 @@ _PROFILE_ARN: Final = "bound_iam_instance_profile_arn"
 
 def convert(mount: SourceMount) -> None:
     """Convert the configuration, the roles, the identity access list and the role tag deny list."""
-    convert_config(mount, "config/client", CLIENT, _read_client)
-    convert_config(mount, "config/identity", IDENTITY, _read_identity)
-    convert_config(mount, "config/tidy/identity-whitelist", TIDY[ACCESS_LIST], _read_tidy)
-    convert_config(mount, "config/tidy/roletag-blacklist", TIDY[DENY_LIST], _read_tidy)
+    convert_config(mount, "config/client", CLIENT_CONFIG, _read_client)
+    convert_config(mount, "config/identity", IDENTITY_CONFIG, _read_identity)
+    convert_config(mount, "config/tidy/identity-whitelist", TIDY_CONFIGS[ACCESS_LIST], _read_tidy)
+    convert_config(mount, "config/tidy/roletag-blacklist", TIDY_CONFIGS[DENY_LIST], _read_tidy)
     convert_records(
-        mount, "config/sts/", "config/sts/", "accounts", ACCOUNTS, _read_account, build_key=validate_account_number
+        mount, "config/sts/", "config/sts/", "accounts", STS_ROLES, _read_account, build_key=validate_account_number
     )
     convert_records(
         mount, "config/certificate/", "config/certificate/", "certificates", CERTIFICATES, _read_certificate
     )
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
-    # Without its entry, anyone with an instance's document could log in, and a denied tag would work again.
+    # A lost entry would let anyone with the instance's identity document log in, or make a denied tag work again.
     for record in mount.scan("whitelist/identity/"):
         with mount.item(f"{ACCESS_LIST}/{record.name}", "instances", is_essential=True) as item:
             put_entry(item.tx, ACCESS_LIST, record.name, _read_list_entry(item.read_json(record)))
@@ -70,14 +70,14 @@ def convert(mount: SourceMount) -> None:
 def _read_client(item: Item, fields: JSONFields) -> ClientConfig:
     reject_workload_identity(fields)
     drop_root_schedule(item, fields)
-    request = read_request(fields, config.PATHS, "config/client", *_CLIENT_FIELDS)
+    request = build_request_from_record(fields, config.PATHS, "config/client", *_CLIENT_FIELDS)
     with omit_on_error("one of its endpoints is not a URL"):
         return config.update_client_config(None, request)
 
 
 def _read_identity(_item: Item, fields: JSONFields) -> IdentityConfig:
     metadata: dict[str, Any] = {f"{kind}_metadata": read_metadata_names(fields, kind) for kind in (IAM, EC2)}
-    request = read_request(fields, config.PATHS, "config/identity", "iam_alias", "ec2_alias", **metadata)
+    request = build_request_from_record(fields, config.PATHS, "config/identity", "iam_alias", "ec2_alias", **metadata)
     with omit_on_error("it selects an alias or a metadata field that is not supported"):
         return config.update_identity_config(None, request)
 
@@ -89,13 +89,15 @@ def _read_tidy(_item: Item, fields: JSONFields) -> TidyConfig:
 
 
 def _read_account(_item: Item, fields: JSONFields) -> STSRoleConfig:
-    request = read_request(fields, config.PATHS, "config/sts/{account_id}", "sts_role", "external_id")
+    request = build_request_from_record(fields, config.PATHS, "config/sts/{account_id}", "sts_role", "external_id")
     with omit_on_error("its sts_role is not an ARN"):
         return config.build_sts_role(None, request)
 
 
 def _read_certificate(_item: Item, fields: JSONFields) -> AWSCertificate:
-    request = read_request(fields, documents.PATHS, "config/certificate/{cert_name}", "aws_public_cert", "type")
+    request = build_request_from_record(
+        fields, documents.PATHS, "config/certificate/{cert_name}", "aws_public_cert", "type"
+    )
     with omit_on_error("it cannot be parsed"):
         return documents.build_certificate(None, request)
 
@@ -134,13 +136,13 @@ def _read_constraint(fields: JSONFields, name: str) -> tuple[str, ...]:
 
 
 def _read_instance_constraints(fields: JSONFields) -> dict[str, tuple[str, ...]]:
-    bounds = {name: values for name in roles.INSTANCE_CONSTRAINTS if (values := _read_constraint(fields, name))}
+    constraints = {name: values for name in roles.INSTANCE_CONSTRAINTS if (values := _read_constraint(fields, name))}
     if ":instance-profile/" in fields.text(_ROLE_ARN):  # early releases stored instance profile ARNs in this field
-        bounds[_PROFILE_ARN] = bounds.pop(_ROLE_ARN)
+        constraints[_PROFILE_ARN] = constraints.pop(_ROLE_ARN)
     if fields.integer("version") < _EXPLICIT_WILDCARDS_VERSION:
-        for name in bounds.keys() & {_ROLE_ARN, _PROFILE_ARN}:
-            bounds[name] = tuple(f"{arn}*" for arn in bounds[name])
-    return bounds
+        for name in constraints.keys() & {_ROLE_ARN, _PROFILE_ARN}:
+            constraints[name] = tuple(f"{arn}*" for arn in constraints[name])
+    return constraints
 
 
 def _read_list_entry(fields: JSONFields) -> ListEntry:
@@ -165,7 +167,7 @@ def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[
     arn = read("canonical_arn")
     principal = parse_arn(arn)
     instance_id = read("inferred_entity_id")
-    if principal.kind == "role":  # a role that infers instances takes the ID from the session's name
+    if principal.kind == "role":  # EC2 inference reads the instance ID from the session name
         session = f"{principal.name}/{instance_id or 'unknown'}"
         arn = f"arn:{principal.partition}:sts::{principal.account}:assumed-role/{session}"
     return {"role": read("role_name"), "arn": arn, "user_id": read("client_user_id"), "lacks_path": True}

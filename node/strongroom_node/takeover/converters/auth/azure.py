@@ -10,7 +10,7 @@ from strongroom_node.sdk.cloud.azure.client import find_environment
 from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
@@ -55,7 +55,9 @@ def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses")
-    return roles.update_role(Role(token=token), read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS))
+    return roles.update_role(
+        Role(token=token), build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
+    )
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:

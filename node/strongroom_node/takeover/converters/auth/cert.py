@@ -8,7 +8,7 @@ from strongroom_node.auth.cert import config, roles
 from strongroom_node.auth.cert.login import KEY_IDS, PUBLIC_KEY, hash_public_key
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL, encode_serial
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import GO_NAMES, read_token_params
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -48,13 +48,15 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     if fields.boolean("enable_metadata_on_failures"):
         item.report_change("enable_metadata_on_failures has no effect: a failed login returns no metadata")
     names = ("disable_binding", "enable_identity_alias_metadata", "ocsp_cache_size")
-    return config.update_config(None, read_request(fields, config.PATHS, "config", *names))
+    return config.update_config(None, build_request_from_record(fields, config.PATHS, "config", *names))
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, stored_as=GO_NAMES)
     retries = fields.integer("OcspMaxRetries") if fields.has("OcspMaxRetries") else None
-    request = read_request(fields, roles.PATHS, "certs/{name}", stored_as=_ROLE_FIELDS, ocsp_max_retries=retries)
+    request = build_request_from_record(
+        fields, roles.PATHS, "certs/{name}", stored_as=_ROLE_FIELDS, ocsp_max_retries=retries
+    )
     with omit_on_error(f"its certificates cannot be parsed, or their number exceeds {roles.CERTIFICATES_MAX}"):
         return roles.update_role(Role(certificate="", token=token), request)
 

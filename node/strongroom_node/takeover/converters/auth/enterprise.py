@@ -6,7 +6,7 @@ from strongroom_node.takeover.items import Item
 
 
 def reject_workload_identity(fields: JSONFields) -> None:
-    """Raise Omitted if the mount authenticates with a plugin identity token. Here it would act as another principal."""
+    """Raise Omitted if the mount uses a plugin identity token: without one, it would act as another principal."""
     if fields.text("identity_token_audience"):
         raise Omitted("plugin workload identity (identity_token_audience) is not supported")
     fields.ignore("identity_token_ttl", "role_arn", "service_account_email")  # no effect without an audience

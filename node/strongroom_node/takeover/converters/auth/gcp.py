@@ -13,7 +13,7 @@ from strongroom_node.sdk.cloud.gcp.client import ServiceAccountKey, parse_key_fi
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
 from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.converters.structs import read_list_or_single
@@ -39,7 +39,9 @@ def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
         key = parse_key_file(key_file) if key_file else None
     values: dict[str, Any] = {f"{kind}_metadata": read_metadata_names(fields, kind) for kind in (IAM, GCE)}
     values["custom_endpoint"] = {service: fields.text(f"{service}_custom_endpoint") for service in ENDPOINTS}
-    request = read_request(fields, config.PATHS, "config", "iam_alias", "gce_alias", credentials=key_file, **values)
+    request = build_request_from_record(
+        fields, config.PATHS, "config", "iam_alias", "gce_alias", credentials=key_file, **values
+    )
     with omit_on_error("its aliases or metadata are not supported, or it has a custom_endpoint but no credentials"):
         settings = config.update_config(request, Config())
     schedule = read_root_schedule(fields, mount.conversion.now)

@@ -7,7 +7,7 @@ from strongroom_node.auth.jwt.engine import parse_provider_config
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -43,7 +43,7 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
         )
     settings = apply_request_fields(
         Config(state_key=random_bytes(32), unsupported_critical_cert_extensions=extensions),
-        read_request(fields, config.PATHS, "config", *_CONFIG_FIELDS),
+        build_request_from_record(fields, config.PATHS, "config", *_CONFIG_FIELDS),
     )
     with omit_on_error("its key source, a key (RSA needs 2048 bits), an algorithm or its provider is not supported"):
         config.validate_config(settings)
@@ -54,7 +54,7 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
 def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "bound_cidrs", "num_uses")
     role_type = fields.text("role_type") or "jwt"
-    request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS, role_type=role_type)
+    request = build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS, role_type=role_type)
     with omit_on_error("it has no bound constraint, or its bound_claims, claim_mappings or poll_interval are invalid"):
         return roles.update_role(Role(role_type=role_type, user_claim="", token=token), request)
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 from strongroom_node.auth.kubernetes import config, roles
 from strongroom_node.auth.kubernetes.engine import CONFIG, ROLES, Config, Role
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -29,14 +29,14 @@ def convert(mount: SourceMount) -> None:
 
 def _read_config(_item: Item, fields: JSONFields) -> Config:
     stored_as = {"kubernetes_host": "host", "kubernetes_ca_cert": "ca_cert"}
-    request = read_request(fields, config.PATHS, "config", *_CONFIG_FIELDS, stored_as=stored_as)
+    request = build_request_from_record(fields, config.PATHS, "config", *_CONFIG_FIELDS, stored_as=stored_as)
     with omit_on_error("its kubernetes_host or pem_keys are invalid"):
         return config.build_config(None, request)
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
     token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
-    request = read_request(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
+    request = build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
     with omit_on_error("its bound names or its namespace selector are invalid"):
         return roles.update_role(Role(token=token), request)
 

@@ -9,7 +9,7 @@ from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.converters.structs import is_true_or_absent
 from strongroom_node.takeover.errors import omit_on_error
@@ -55,8 +55,8 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     token = read_token_params(fields)
     values: dict[str, Any] = {name: is_true_or_absent(fields, stored) for name, stored in _TRUE_IF_ABSENT.items()}
     values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
-    values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # empty is not the default
-    request = read_request(fields, config.PATHS, "config", *_FIELDS, stored_as=_GO_FIELDS, **values)
+    values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # keep empty values as they are
+    request = build_request_from_record(fields, config.PATHS, "config", *_FIELDS, stored_as=_GO_FIELDS, **values)
     with omit_on_error("its url, TLS settings, userfilter or schema are invalid"):
         converted = config.update_config(Config(token=token), request)
     if fields.text("groupfilter") and check_group_filter(converted.settings):

@@ -7,7 +7,7 @@ from strongroom_node.auth.okta.engine import CONFIG, GROUPS, USERS, Config, User
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -29,7 +29,7 @@ def _read_config(_item: Item, fields: JSONFields) -> Config:
     token = read_token_params(fields, "max_ttl", "ttl")
     production = fields.boolean("is_production") if fields.has("is_production") else None
     names = ("base_url", "bypass_okta_mfa", "organization", "token")
-    request = read_request(fields, config.PATHS, "config", *names, production=production)
+    request = build_request_from_record(fields, config.PATHS, "config", *names, production=production)
     with omit_on_error("its org_name and base_url do not form a hostname"):
         return config.update_config(Config(token=token), request)
 

@@ -6,7 +6,7 @@ from strongroom_node.auth.radius import config
 from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, build_user_key
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import convert_config, convert_records, read_request
+from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -32,7 +32,7 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     item.report_change("the RADIUS server must sign its responses with a Message-Authenticator")
     token = read_token_params(fields)
     timeouts: dict[str, Any] = {name: fields.integer(name) or None for name in ("dial_timeout", "read_timeout")}
-    request = read_request(fields, config.PATHS, "config", *_FIELDS, **timeouts)
+    request = build_request_from_record(fields, config.PATHS, "config", *_FIELDS, **timeouts)
     with omit_on_error("its port, nas_port or nas_identifier is out of range"):
         return config.update_config(Config(token=token), request)
 

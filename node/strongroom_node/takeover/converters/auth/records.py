@@ -21,7 +21,7 @@ Reader = Callable[[Item, JSONFields], T]
 
 
 def convert_config(mount: SourceMount, key: str, records: Records[T], read: Reader[T]) -> None:
-    """Convert a configuration, if the mount has one. It restricts every login, so its item is essential."""
+    """Convert a configuration, if the mount has one. It restricts every login, so omitting it omits the mount."""
     if (record := mount.get(key)) is not None:
         with mount.item(key, is_essential=True) as item:
             records.put(item.tx, "", None, read(item, item.read_json(record)))
@@ -40,8 +40,8 @@ def convert_records(
 ) -> None:
     """Convert the records below a storage prefix. `path` is their API prefix, and `kind` their plural in the report.
 
-    Records are essential if omitting one could give a login more access. That includes policy mappings, because a
-    policy can deny.
+    With `is_essential`, omitting one record omits the whole mount. Set it if a missing record could give a login more
+    access. That includes policy mappings, because a policy can deny.
     """
     for record in mount.scan(prefix):
         with mount.item(path + record.name, kind, is_essential=is_essential) as item:
@@ -53,7 +53,7 @@ def convert_records(
             records.put(item.tx, key, None, read(item, fields))
 
 
-def read_request(
+def build_request_from_record(
     fields: JSONFields,
     paths: Iterable[Path],
     pattern: str,

@@ -6,7 +6,7 @@ from strongroom_node.audit.devices.file import PathNotAllowed
 from strongroom_node.audit.devices.registry import create_sink
 from strongroom_node.audit.hashing import SALT_BYTES_MAX
 from strongroom_node.audit.options import parse_entry_format
-from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, create_device, require_free_path
+from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, create_device, require_unused_path
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.server.plan import build_audit_restrictions
 from strongroom_node.takeover.context import SourceNamespace
@@ -44,7 +44,7 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
             device = replace(device, salt=item.read(record))
         _check_device(namespace, device)
         with omit_on_error(f"its path conflicts with another device, or there are more than {DEVICES_MAX}"):
-            require_free_path(device.path, table.all())
+            require_unused_path(device.path, table.all())
         is_declared = any(stanza.path == device.path for stanza in namespace.conversion.config.audit_devices)
         if fields.text("table") == "audit-config" and not is_declared:
             item.report_change("the new configuration has no audit stanza for it: add one, or use the API")

@@ -1,4 +1,4 @@
-"""OpenBao's configurations of HSMs, their keys and the grants. No HSM is contacted."""
+"""OpenBao's external keys: HSM configurations, their keys, and the mounts allowed to use them. No HSM is contacted."""
 
 from importlib import import_module
 from typing import Any, Final

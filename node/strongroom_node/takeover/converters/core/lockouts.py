@@ -3,7 +3,7 @@
 import msgspec
 
 from strongroom_node.identity.carried_lockouts import CarriedLockout, CarriedLockouts
-from strongroom_node.identity.lockout import resolve_rule
+from strongroom_node.identity.lockout import resolve_lockout_settings
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.errors import Obsolete
 from strongroom_node.takeover.formats.compression import decompress
@@ -21,7 +21,7 @@ def convert_lockouts(namespace: SourceNamespace) -> None:
             failed_at = msgspec.json.decode(decompress(item.read(record)), type=int)
             if mount is None or mount.omission:
                 raise Obsolete
-            locked_until = failed_at + resolve_rule(conversion.config.user_lockout, mount.entry).duration
+            locked_until = failed_at + resolve_lockout_settings(conversion.config.user_lockout, mount.entry).duration
             if locked_until <= conversion.now:
                 raise Obsolete
             lockouts.put(item.tx, CarriedLockout(namespace.namespace.id, accessor, alias, locked_until))

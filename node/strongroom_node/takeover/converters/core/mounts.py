@@ -30,7 +30,12 @@ from strongroom_node.takeover.report import escape_path
 TOKEN_TYPES: Final = ("default", "service", "batch", "default-service", "default-batch")
 """Vault's token types, indexed by their stored number."""
 
-_TABLES: Final = {"core/mounts": False, "core/local-mounts": False, "core/auth": True, "core/local-auth": True}
+_IS_AUTH_BY_TABLE: Final = {
+    "core/mounts": False,
+    "core/local-mounts": False,
+    "core/auth": True,
+    "core/local-auth": True,
+}
 """Whether each table lists auth methods. Vault stores a table as one record, and OpenBao one record for each mount."""
 
 _BUILTIN_MOUNTS: Final = {"sys/": "system", "identity/": "identity", "cubbyhole/": "cubbyhole", "auth/token/": "token"}
@@ -40,7 +45,7 @@ _INEFFECTIVE_SETTINGS: Final = ("allowed_managed_keys", "delegated_auth_accessor
 
 def convert_mount_tables(namespace: SourceNamespace) -> None:
     """Write the entries of the mounts that can be carried, and list all mounts in `namespace.mounts`."""
-    for key, is_auth in _TABLES.items():
+    for key, is_auth in _IS_AUTH_BY_TABLE.items():
         for record, fields in _iter_entries(namespace, key):
             try:
                 _convert_entry(namespace, fields, is_auth=is_auth)

@@ -59,7 +59,8 @@ def _convert_record(
         path=path,
         ancestors=ancestors,
         custom_metadata=fields.text_map("custom_metadata"),
-        # The source does not record who set the lock. With depth 0, only root's sudo unlocks without the key.
+        # The source does not record who set the lock. With depth 0, unlocking without the key needs sudo in the root
+        # namespace.
         lock=NamespaceLock(hash_unlock_key(unlock_key), depth=0) if unlock_key else None,
     )
 

@@ -114,7 +114,7 @@ def _hash_file(conversion: Conversion, name: str) -> str:
 def adopt_plugin(
     namespace: SourceNamespace, kind: str, name: str, version: str, *, has_builtin: bool, was_external: bool = False
 ) -> str | None:
-    """Return the version of the external plugin that a mount or connection runs from now on, or None.
+    """Return the version of the external plugin that a mount or connection runs after the takeover, or None.
 
     This registers the replacement of a missing built-in plugin, and allows the plugin in the namespace that already
     uses it. Call this function outside of an item.

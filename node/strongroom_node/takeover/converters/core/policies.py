@@ -9,7 +9,7 @@ from strongroom_node.takeover.items import Item
 
 
 def convert_policies(namespace: SourceNamespace) -> None:
-    """Convert the policies. An omitted one may have had a `deny`, so it is replaced by one that denies everything."""
+    """Convert the policies. An omitted policy may have had a `deny`, so a deny-all policy replaces it."""
     policies = namespace.components.policies
     namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE))
     with namespace.item("sys/policies/acl/default") as item:
@@ -17,14 +17,16 @@ def convert_policies(namespace: SourceNamespace) -> None:
     for record in namespace.scan("sys/policy/"):
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
-            policies.put_in_transaction(item.tx, record.name, _read_text(item, record.name, item.read_json(record)))
+            policies.put_in_transaction(
+                item.tx, record.name, _read_policy_text(item, record.name, item.read_json(record))
+            )
         if not item.is_carried:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
-def _read_text(item: Item, name: str, fields: JSONFields) -> str:
+def _read_policy_text(item: Item, name: str, fields: JSONFields) -> str:
     fields.ignore("Version", "DataVersion", "Templated")
     item.report_write_time(fields.time("Modified"))
     if name != name.lower():

@@ -63,7 +63,7 @@ def _convert_versioned(mount: SourceMount) -> None:
     salt = b""
     for metadata in mount.scan(prefix + "metadata/"):
         salt = salt or _read_salt(mount, prefix)
-        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:  # until the name is known
+        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:  # a provisional path
             _convert_secret(mount, item, item.read_protobuf(metadata), salt)
     if salt:
         mount.report_change("", "the names of secrets are no longer encrypted in storage")
@@ -97,7 +97,7 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
     name = item.path = fields.text(1)
     versions = {entry.integer(1): entry.message(2) for entry in fields.messages(2)}
     keys = {}
-    for number, version in versions.items():  # first claim all data, so that it shares the outcome of the secret
+    for number, version in versions.items():  # claim all data first: it is carried or omitted with the secret
         if not version.boolean(3):
             digest = hashlib.sha256(salt + f"{name}|{number}".encode()).hexdigest()
             keys[number] = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"

@@ -24,8 +24,8 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome
 
-_CA_KEYS: Final = {"config/ca_private_key": "config/ca_bundle", "config/ca_public_key": "public_key"}
-"""The storage keys of the CA's key pair, each mapped to that of its legacy record, which holds the key without JSON."""
+_CA_KEY_PATHS: Final = {"config/ca_private_key": "config/ca_bundle", "config/ca_public_key": "public_key"}
+"""Maps the storage path of each half of the CA's key pair to its legacy path, whose value is not JSON-encoded."""
 _UNSUPPORTED_TEMPLATE_FLAGS: Final = ("allow_commas_in_identity_templates", "allow_wildcards_in_identity_templates")
 _DYNAMIC_KEY_FIELDS: Final = ("key", "key_bits", "admin_user", "install_script", "key_option_specs")
 """Fields that roles of every type had, but that only the removed type `dynamic` used."""
@@ -35,9 +35,9 @@ def convert(mount: SourceMount) -> None:
     """Convert the issuers, the roles and the zero-address list of a mount."""
     if mount.get("config/migrationLog") or mount.get("config/issuers"):
         _convert_issuers(mount)
-    elif any(mount.get(key) for key in (*_CA_KEYS, *_CA_KEYS.values())):
+    elif any(mount.get(key) for key in (*_CA_KEY_PATHS, *_CA_KEY_PATHS.values())):
         with mount.item("config/ca", "issuers") as item:
-            put_default_issuer(item.tx, _build_issuer(*(_read_ca_key(mount, item, key) for key in _CA_KEYS)))
+            put_default_issuer(item.tx, _build_issuer(*(_read_ca_key(mount, item, key) for key in _CA_KEY_PATHS)))
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             ROLES.put(item.tx, record.name, None, _read_role(item, item.read_json(record)))
@@ -47,13 +47,13 @@ def convert(mount: SourceMount) -> None:
             otp_roles = tuple(name for name in names if isinstance(ROLES.get(item.tx, name), OTPRole))
             ZERO_ADDRESS.put(item.tx, "", None, otp_roles or None)
     # An OTP is obsolete unless `convert_lease` converts its lease: only the lease holds the plaintext OTP.
-    mount.discard("otp/", "salt", "config/migrationLog", *_CA_KEYS, *_CA_KEYS.values())
+    mount.discard("otp/", "salt", "config/migrationLog", *_CA_KEY_PATHS, *_CA_KEY_PATHS.values())
 
 
 def _read_ca_key(mount: SourceMount, item: Item, key: str) -> str:
     if record := mount.get(key):
         return item.read_json(record).text("key")
-    return item.read(mount.require(_CA_KEYS[key])).decode()
+    return item.read(mount.require(_CA_KEY_PATHS[key])).decode()
 
 
 def _build_issuer(private_text: str, public_text: str, name: str = "", issuer_id: str = "") -> StoredCA:
@@ -104,7 +104,7 @@ def _read_signing_role(item: Item, fields: JSONFields) -> SigningRole:
     if ca is None and issuer_ref != DEFAULT_REFERENCE:
         item.report_change("it cannot sign until its issuer exists")
     signs_with_sha1 = version < 2 and ca is not None and ca.stored.public.startswith("ssh-rsa ")  # the old default
-    not_before = int(fields.seconds("not_before_duration"))
+    not_before_seconds = int(fields.seconds("not_before_duration"))
     return read_struct(
         fields,
         SigningRole,
@@ -112,7 +112,7 @@ def _read_signing_role(item: Item, fields: JSONFields) -> SigningRole:
         allowed_user_key_lengths={name: tuple(map(int, sizes or ())) for name, sizes in lengths.items()},
         issuer_ref=issuer_ref,
         max_ttl=int(fields.seconds("max_ttl")),
-        not_before_duration=not_before if version >= 3 else SigningRole().not_before_duration,
+        not_before_duration=not_before_seconds if version >= 3 else SigningRole().not_before_duration,
         ttl=int(fields.seconds("ttl")),
     )
 

@@ -51,7 +51,7 @@ def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufField
 
 
 def find_record_namespace(namespace: SourceNamespace, namespace_id: str) -> SourceNamespace | None:
-    """Return the namespace that a record names, which need not be where it is stored; None if it is not carried."""
+    """Return the namespace with a record's namespace ID, or None if not carried. The record may be stored elsewhere."""
     return namespace.conversion.namespaces.get(namespace_id) if namespace_id else namespace
 
 
@@ -77,7 +77,7 @@ def read_policies(names: tuple[str, ...]) -> dict[str, Any]:
 
 
 def report_root_policy(item: Item, names: tuple[str, ...]) -> None:
-    """Report if `read_policies` drops `root`, which old versions of Vault accepted."""
+    """Report a change if `read_policies` drops `root`, which old versions of Vault accepted."""
     if "root" in sanitize_policies(names):
         item.report_change("the root policy is removed from it")
 

@@ -1,4 +1,4 @@
-"""Entities with their aliases. An omitted one is stored as disabled: otherwise a login would create a new entity."""
+"""Entities with their aliases. An omitted entity is stored as disabled: otherwise a login would create a new one."""
 
 from typing import Final
 

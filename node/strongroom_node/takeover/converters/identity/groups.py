@@ -90,7 +90,7 @@ def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
         metadata=fields.text_map(6) or None,
         created=fields.microseconds(7),
         updated=fields.microseconds(8),
-        modify_index=fields.integer(9) - 1,  # `put` counts its write
+        modify_index=fields.integer(9) - 1,  # `put` increments it
         alias=buckets.read_alias(fields.message(11), group_id, namespace) if fields.has(11) else None,
         is_entity_list_set=bool(fields.texts(5)),
         **buckets.read_policies(fields.texts(3)) if fields.has(3) else {},
@@ -138,7 +138,7 @@ def _add_to_parent(lineage: list[SourceNamespace], group_id: str, parent_id: str
 def _find_namespace(
     lineage: list[SourceNamespace], get: Callable[[IdentityStore, str], object], record_id: str
 ) -> SourceNamespace | None:
-    """Return the namespace that has an entity or group, trying the likely ones first."""
+    """Return the namespace that has an entity or group, searching `lineage` first."""
     for candidates in (lineage, lineage[0].conversion.namespaces.values()):
         for namespace in candidates:
             if get(namespace.components.identity, record_id):

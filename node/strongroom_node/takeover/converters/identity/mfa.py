@@ -48,8 +48,9 @@ def _read_method(fields: ProtobufFields) -> MFAMethod:
     method_type = fields.text(1)
     if method_type not in _READERS:
         raise Omitted("its type is not supported")
-    number, read = _READERS[method_type]
-    request = Request(Operation.UPDATE, "", fields=read(fields.message(number)) | {"username_format": fields.text(5)})
+    field_number, read_settings = _READERS[method_type]
+    request_fields = read_settings(fields.message(field_number)) | {"username_format": fields.text(5)}
+    request = Request(Operation.UPDATE, "", fields=request_fields)
     with omit_on_error("its settings are invalid"):
         settings = PARSERS[method_type](request)
     return MFAMethod(id=buckets.require_id(fields.text(3)), name=fields.text(2), settings=settings)
@@ -188,10 +189,10 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
             secret.ignore(1)  # the method's name
             fields = secret.message(2)
             fields.ignore(1, 6, 8)  # the issuer, key size and account name of the enrollment
-            keys = (
+            key_records = (
                 ancestor.get(f"{_SEEDS_PREFIX}{method_id}/{entity_id}") for ancestor in buckets.list_lineage(namespace)
             )
-            record = next(filter(None, keys), None)
+            record = next(filter(None, key_records), None)
             inline_key = fields.text(9)
             key = inline_key if record is None else item.read_json(record).text("key")
             if not key:
@@ -202,7 +203,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
 
 
 def discard_unused_seeds(namespace: SourceNamespace) -> None:
-    """Omit the seeds of omitted methods. Those of deleted methods and entities, and destroyed ones, are obsolete."""
+    """Omit the seeds of omitted methods. Discard destroyed seeds, and the seeds of deleted methods and entities."""
     for record in namespace.scan(_METHODS_PREFIX, include_processed=True):
         if record.outcome == Outcome.OMITTED:
             namespace.omit(_build_method_path(record.name), "the method is omitted", f"{_SEEDS_PREFIX}{record.name}/")

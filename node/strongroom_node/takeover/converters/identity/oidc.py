@@ -50,7 +50,7 @@ def convert(mount: SourceMount) -> None:
     _convert_table(mount, "oidc_provider/provider/", store.PROVIDERS, _read_provider)
     mount.discard(_PUBLIC_KEYS_PREFIX)
     record = mount.get(f"oidc_provider/provider/{store.DEFAULT}")
-    if record is not None and record.outcome == Outcome.OMITTED:  # the built-in one would allow every client
+    if record is not None and record.outcome == Outcome.OMITTED:  # the built-in provider would allow every client
         with mount.item(f"oidc/provider/{store.DEFAULT}") as item:
             tx = item.tx.at(mount.namespace.components.identity.oidc)
             store.PROVIDERS.put(tx, store.DEFAULT, None, OIDCProvider())
@@ -86,7 +86,7 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
         mount.store.has_records(mount.prefix + prefix) for prefix in (_ROLES_PREFIX, _CLIENTS_PREFIX)
     )
     if is_default and not has_roles_or_clients and not fields.has("signing_key"):
-        raise Obsolete  # like OpenBao, this server generates it on first use
+        raise Obsolete  # like OpenBao, this server generates the default key on first use
     signing_key = _read_key_pair(fields.raw("signing_key"), settings["algorithm"])
     next_key = _read_key_pair(fields.raw("next_signing_key"), settings["algorithm"])
     now = int(mount.conversion.now)
@@ -106,7 +106,10 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
 
 
 def _read_key_pair(jwk: dict[str, str] | None, algorithm: str) -> SigningKey:
-    """Import a key pair. Before Vault 1.9, a key had no next pair, and kept its pair when its algorithm changed."""
+    """Import a key pair, or generate one if it is missing or has another algorithm.
+
+    Before Vault 1.9, a named key had no `next_signing_key`, and changing its algorithm did not replace its key pair.
+    """
     if jwk is None or jwk["alg"] != algorithm:
         return jws.generate_key_pair(algorithm)
     if "d" not in jwk:

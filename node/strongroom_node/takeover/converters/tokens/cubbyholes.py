@@ -22,14 +22,14 @@ class CubbyholeConverter:
 
     def __init__(self, conversion: Conversion, owners: OwnerIndex) -> None:
         self._owners = owners
-        self._tokens = conversion.create_index()
+        self._tokens_by_directory = conversion.create_index()
         """The token of each directory that has data; empty until the token is read."""
         self._mounts: list[tuple[SourceMount, bytes]] = []
         """The mounts that have data, each with the salt of its namespace's tokens."""
         for namespace in conversion.namespaces.values():
             mount = namespace.mounts[_MOUNT]
             for record in mount.scan():
-                self._tokens.put(record.name.partition("/")[0])
+                self._tokens_by_directory.put(record.name.partition("/")[0])
             if mount.store.has_records(mount.prefix):
                 self._mounts.append((mount, _read_salt(namespace)))
 
@@ -39,11 +39,11 @@ class CubbyholeConverter:
         if not token.startswith(("hvs.", "s.")):
             directories += [_hash_directory(mount, salt, token, salted_id) for mount, salt in self._mounts]
         for directory in directories:
-            if directory and self._tokens.get(directory) is not None:
-                self._tokens.put(directory, token.encode())
+            if directory and self._tokens_by_directory.get(directory) is not None:
+                self._tokens_by_directory.put(directory, token.encode())
 
     def convert(self, namespace: SourceNamespace) -> None:
-        """Convert a namespace's cubbyholes. Their names are private, so all omissions share one entry of the report."""
+        """Convert a namespace's cubbyholes. Their paths are private, so all omissions share one report entry."""
         mount = namespace.mounts[_MOUNT]
         for record in mount.scan():
             with mount.item("", "cubbyhole_secrets") as item:
@@ -52,7 +52,7 @@ class CubbyholeConverter:
     def _put_secret(self, mount: SourceMount, item: Item, record: Record) -> None:
         value = item.read(record)
         directory, _, path = record.name.partition("/")
-        token = self._tokens.get(directory)
+        token = self._tokens_by_directory.get(directory)
         owner = self._owners.find(token.decode(), mount.namespace) if token else None
         if owner is None or owner.outcome is Outcome.OBSOLETE:
             raise Obsolete

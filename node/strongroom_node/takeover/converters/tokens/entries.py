@@ -1,4 +1,4 @@
-"""One service token: its record and its lease become one `TokenEntry`."""
+"""Convert the record and the lease of a service token into one `TokenEntry`."""
 
 import posixpath
 from typing import Any, Final
@@ -43,15 +43,15 @@ _REDUNDANT_AUTH_FIELDS: Final = (
 
 
 def read_live_token(
-    namespace: SourceNamespace, item: Item, fields: JSONFields, name: str
+    namespace: SourceNamespace, item: Item, fields: JSONFields, salted_id: str
 ) -> tuple[TokenEntry, JSONFields]:
     """Return a token's entry without its key and parent, and its lease's `auth`.
 
-    `name` is the source's salted ID. The lease is claimed for the item. Raises Obsolete for an expired or revoked
-    token.
+    `salted_id` is the token's salted ID in the source. The lease is claimed for the item. Raises Obsolete for an
+    expired or revoked token.
     """
     entry = _read_record(fields)
-    lease_id = posixpath.normpath(f"{entry.path}/{name}").lstrip("/") + namespace.namespace.suffix
+    lease_id = posixpath.normpath(f"{entry.path}/{salted_id}").lstrip("/") + namespace.namespace.suffix
     record = namespace.get(LEASE_PREFIX + lease_id)
     lease = JSONFields(None) if record is None else item.read_json(record)
     lease.ignore(*_REDUNDANT_LEASE_FIELDS)
@@ -73,7 +73,7 @@ def read_live_token(
         last_renewal=last_renewal,
         ttl=auth.seconds("lease") or entry.creation_ttl,
         max_ttl=auth.seconds("max_ttl"),
-        # The lease also has the limit of a token role, which each renewal reads from the role.
+        # With a token role, the lease's value includes the role's limit. Skip it: each renewal reads the role again.
         explicit_max_ttl=entry.explicit_max_ttl or (0.0 if entry.role else lease_explicit_max_ttl),
         renewable=auth.boolean("renewable"),
         no_default_policy=auth.boolean("no_default_policy"),
@@ -134,12 +134,12 @@ def complete_entry(
         bound_cidrs = parse_cidrs(fields.texts("bound_cidrs"))
     entity_id = entry.entity_id
     if entity_id and not entity_id.endswith(namespace.suffix) and components.identity.get_entity(entity_id) is None:
-        entity_id += namespace.suffix  # OpenBao adds it when it reads a token of its first release with namespaces
+        entity_id += namespace.suffix  # OpenBao does this too, for tokens from its first release with namespaces
     return replace(
         entry,
         key=components.tokens.compute_key(token),
         accessor=entry.accessor or ids.generate_accessor() + namespace.suffix,
-        namespace=namespace.token_home,
+        namespace=namespace.token_namespace_id,
         entity_id=entity_id,
         bound_cidrs=bound_cidrs,
         internal=_convert_login(mount, item, entry, auth),

@@ -1,4 +1,4 @@
-"""The keys of tokens that are not stored: batch tokens, and wrapping tokens in JWT format."""
+"""The cryptographic keys for tokens that are not stored: batch tokens, and wrapping tokens in JWT format."""
 
 import msgspec
 from cryptography.hazmat.primitives.asymmetric import ec

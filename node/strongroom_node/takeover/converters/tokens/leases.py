@@ -1,4 +1,4 @@
-"""The leases of secrets. Each keeps its ID, and loses the copy of the response, which holds the secret itself."""
+"""Convert the leases of secrets. Lease IDs are kept; the stored response, which contains the secret, is dropped."""
 
 from msgspec.structs import replace
 
@@ -76,12 +76,12 @@ def _read_lease(mount: SourceMount, item: Item, fields: JSONFields, lease_id: st
 
 
 def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: str, owners: OwnerIndex) -> Lease:
-    """Link a lease to the token whose revocation revokes it. It expires now if that token is obsolete or omitted."""
+    """Link a lease to the token that owns it. The lease expires now if that token is obsolete or omitted."""
     if token.startswith(vault_tokens.BATCH_PREFIXES):
         claims = vault_tokens.decrypt_batch_token(namespace.store.keyring.terms, token)
         if claims is None:
             return replace(lease, expiry_limit=lease.expire_time)
-        is_guest = claims.entry.namespace != namespace.namespace.token_home
+        is_guest = claims.entry.namespace != namespace.namespace.token_namespace_id
         origin = GUEST_ORIGIN if is_guest else describe_origin(claims.entry)
         lease = replace(_cap_expiry(lease, claims.entry.expire_time), expiry_limit=claims.entry.expire_time)
         lease = replace(lease, batch_origin=origin)

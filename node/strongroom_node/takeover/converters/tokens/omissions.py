@@ -14,7 +14,7 @@ _REASONS_MAX: Final = 8
 
 
 def build_omission_path(mount: SourceMount | None) -> str:
-    """Return the path under which a mount's tokens and leases are omitted: its own, or its lease lookup path."""
+    """Return the report path for omitted tokens and leases: the mount's path if omitted, else its lease lookup path."""
     if mount is None:
         return "sys/leases/lookup/"
     return mount.entry.path if mount.omission else "sys/leases/lookup/" + mount.entry.path

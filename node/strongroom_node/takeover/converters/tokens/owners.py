@@ -10,7 +10,7 @@ from strongroom_node.takeover.records import Outcome, Record
 
 
 class OwnerToken(NamedTuple):
-    """A token of the source. If it is carried, `key` is its salted ID. Otherwise `record` is its record, if known."""
+    """A source token's outcome, with its new salted ID (`key`) if carried, or else its source `record` if known."""
 
     outcome: Outcome
     key: str = ""
@@ -35,7 +35,7 @@ class OwnerIndex:
     def find(self, token: str, namespace: SourceNamespace) -> OwnerToken | None:
         """Return the token that owns a lease, cubbyhole or token in a namespace, or None if the source lacks it.
 
-        Raises Omitted if the token's home is neither that namespace nor an ancestor.
+        Raises Omitted if neither that namespace nor an ancestor issued the token.
         """
         namespaces = self._conversion.namespaces
         home = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])

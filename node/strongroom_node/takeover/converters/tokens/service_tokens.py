@@ -1,4 +1,4 @@
-"""The service tokens of a namespace, each after its parent. The child of an obsolete or omitted token is dropped."""
+"""Convert a namespace's service tokens, parents first. The child of an obsolete or omitted token is dropped."""
 
 from typing import Final
 
@@ -59,19 +59,19 @@ class TokenConverter:
 
     def _convert(self, record: Record) -> None:
         token = ""
-        name = record.key.rpartition("/")[2]
+        salted_id = record.key.rpartition("/")[2]
         with self._namespace.item(build_omission_path(self._namespace.mounts["auth/token/"]), "tokens") as item:
             fields = item.read_json(record)
             token = fields.text("id", "ID")
-            self._cubbyholes.add_owner(token, fields.text("cubbyhole_id"), name)
-            self._put_token(item, fields, token, name)
+            self._cubbyholes.add_owner(token, fields.text("cubbyhole_id"), salted_id)
+            self._put_token(item, fields, token, salted_id)
         if not item.is_carried:
             self._owners.add_uncarried(token, record)
             self._omissions.count(item, TOKENS)
 
-    def _put_token(self, item: Item, fields: JSONFields, token: str, name: str) -> None:
+    def _put_token(self, item: Item, fields: JSONFields, token: str, salted_id: str) -> None:
         namespace = self._namespace
-        entry, auth = entries.read_live_token(namespace, item, fields, name)
+        entry, auth = entries.read_live_token(namespace, item, fields, salted_id)
         mount = entries.find_auth_mount(namespace, entry)
         item.path = build_omission_path(mount)
         # Old versions of Vault left the parent in the record of an orphan, so a missing parent revokes nothing.
@@ -91,7 +91,7 @@ class TokenConverter:
 
 
 def _peek_ids(record: Record) -> tuple[str, str]:
-    """Return a token and its parent. Both are empty for a corrupt record, which is omitted later."""
+    """Return a token's ID and its parent's ID. Both are empty for a corrupt record, which is omitted later."""
     try:
         fields = JSONFields.decode(record.peek())
         return fields.text("id", "ID"), fields.text("parent", "Parent")

@@ -15,7 +15,10 @@ _INDEXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/token/salt",
 
 
 def convert_tokens(root: SourceNamespace) -> None:
-    """Convert all namespaces when called for the root namespace: a token can own descendants' leases and cubbyholes."""
+    """Convert the tokens of all namespaces in the call for the root namespace, and do nothing in the other calls.
+
+    A token can own leases and cubbyholes in descendant namespaces, so all namespaces share one index of owners.
+    """
     if not root.namespace.is_root:
         return
     convert_keys(root)

@@ -31,7 +31,11 @@ async def test_token_requests_match_those_of_azure_identity(azure, application, 
 
     credential.get_token("https://graph.microsoft.com/.default")
     credentials = AzureCredentials(find_environment(""), TENANT, application.client_id, application.client_secret)
-    await AzureClient(credentials, create_rest_client(is_pooled=False)).get_tokens("https://graph.microsoft.com").get()
+    await (
+        AzureClient(credentials, create_rest_client(is_pooled=False))
+        .get_token_cache("https://graph.microsoft.com")
+        .get()
+    )
     theirs, ours = azure.find_requests("POST .*/token")
     assert str(ours) == str(theirs)
     assert ours.form.items() <= theirs.form.items()
@@ -49,7 +53,7 @@ async def test_metadata_service_requests_match_those_of_azure_identity(azure, ap
     async with ManagedIdentityCredential(client_id=identity.client_id) as credential:
         await credential.get_token("https://vault.azure.net/.default")
     credentials = AzureCredentials(find_environment(""), client_id=identity.client_id)
-    await AzureClient(credentials, create_rest_client(is_pooled=False)).get_tokens("https://vault.azure.net").get()
+    await AzureClient(credentials, create_rest_client(is_pooled=False)).get_token_cache("https://vault.azure.net").get()
     theirs, ours = azure.requests
     assert (ours.path, ours.query) == (theirs.path, theirs.query)
 

@@ -83,7 +83,7 @@ async def test_new_secret_is_used_only_once_azure_accepts_it(mount, azure):
 async def test_login_falls_back_to_the_old_secret_until_the_new_one_has_propagated(mount, azure):
     await mount.rotate()
     azure.lag_seconds = 300
-    assert await mount.engine.get_client().get_tokens("https://graph.microsoft.com").get()
+    assert await mount.engine.get_client().get_token_cache("https://graph.microsoft.com").get()
 
 
 async def test_a_rotation_that_is_interrupted_at_any_call_leaves_a_working_mount(mount, azure):

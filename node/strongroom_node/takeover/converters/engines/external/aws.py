@@ -29,7 +29,7 @@ _ROLE_STRING_FIELDS: Final = (
 def convert(mount: SourceMount) -> None:
     """Convert the configuration, the roles and the static roles."""
     if record := mount.get("config/root"):
-        with mount.item("config/root", is_essential=True) as item:  # or the mount would use the node's credentials
+        with mount.item("config/root", is_essential=True) as item:  # without it, the node's credentials are used
             ROOT.put(item.tx, "", None, _read_root(item.read_json(record)))
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:

@@ -20,13 +20,13 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
 _LEGACY_PASSWORD_TTL_SECONDS: Final = 10 * 365 * 86400.0
-"""The assumed lifetime of a leased password whose lease, written by an older Vault, has no expiry for it."""
+"""The assumed lifetime of a leased password whose expiry an older Vault did not store in the lease."""
 
 
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     if record := mount.get("config"):
-        with mount.item("config", is_essential=True) as item:  # or the mount would use the node's credentials
+        with mount.item("config", is_essential=True) as item:  # without it, the node's credentials are used
             config = _read_config(item, item.read_json(record), mount.conversion.now)
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)

@@ -51,7 +51,7 @@ def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> Conver
     internal = {
         "accessor": str(UUID(lease.internal.text("token"))),
         "role": role_name,
-        "ns": lease.data.get("consul_namespace", role.consul_namespace),  # a renewal drops the response
+        "ns": lease.data.get("consul_namespace", role.consul_namespace),  # a renewed lease has no `data`
         "partition": lease.data.get("partition", role.partition),
     }
     return ConvertedLease(credentials.TOKEN.name, internal)

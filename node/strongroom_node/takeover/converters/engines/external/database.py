@@ -25,7 +25,7 @@ from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.core.plugins import adopt_plugin
 from strongroom_node.takeover.converters.engines.external.wal import (
-    STATIC_ROTATION,
+    STATIC_ROTATION_WAL_KIND,
     InterruptedRotations,
     read_static_passwords,
 )
@@ -58,7 +58,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("role/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             ROLES.put(item.tx, validate_name(record.name), None, _read_role(mount, item, item.read_json(record)))
-    static_wal = InterruptedRotations(mount, STATIC_ROTATION, "role_name")
+    static_wal = InterruptedRotations(mount, STATIC_ROTATION_WAL_KIND, "role_name")
     for record in mount.scan("static-role/"):
         with mount.item(f"static-roles/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, validate_name(record.name), item.read_json(record), static_wal)
@@ -73,7 +73,7 @@ def _select_external_version(mount: SourceMount, record: Record) -> str | None:
         name = fields.text("plugin_name")
         version = fields.text("plugin_version")
     except FormatInvalid:
-        return None  # the connection's item reports it
+        return None  # the error is reported when the connection is converted
     has_builtin = name in registry.list_names()
     was_external = not name.endswith("-database-plugin")  # otherwise a deregistered plugin would run again
     return adopt_plugin(mount.namespace, "database", name, version, has_builtin=has_builtin, was_external=was_external)
@@ -89,7 +89,7 @@ def _convert_connection(
     pending_password = wal_data.text("NewPassword")
     config = replace(config, root=replace(config.root, next=pending_password))
     CONFIGS.put(item.tx, name, None, config)
-    schedule_rotation(mount, item, root.ROTATE.name, name, compute_due_time(item, config, now), name)
+    schedule_rotation(mount, item, root.ROTATION_TASK.name, name, compute_due_time(item, config, now), name)
 
 
 def _read_engine_settings(fields: JSONFields, now: float) -> dict[str, Any]:
@@ -139,7 +139,10 @@ def _is_connection_omitted(mount: SourceMount, name: str) -> bool:
 
 
 def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None:
-    """Return a role's connection, or None if deleted. If it is omitted, omit the role under the connection's path."""
+    """Return a role's connection, or None if it was deleted.
+
+    If the connection is omitted, raise Omitted, which is reported under the connection's path.
+    """
     if _is_connection_omitted(mount, name):
         item.path = f"config/{name}"
         raise Omitted("the connection is omitted")
@@ -168,7 +171,7 @@ def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
         credential_type=fields.choice("credential_type", CREDENTIAL_TYPES),
         credential_config=_read_credential_config(fields, config),
     )
-    _validate_statements(config, *(getattr(role, name) for name in roles.STATEMENTS))
+    _validate_statements(config, *(getattr(role, name) for name in roles.STATEMENT_FIELDS))
     return role
 
 
@@ -211,7 +214,7 @@ def _convert_static_role(
         item.report_change("its password is no longer rotated, because its user is the connection's root user")
     STATIC_ROLES.put(item.tx, name, None, role)
     due_at = compute_due_time(item, role, now, account.time("next_vault_rotation"))
-    schedule_rotation(mount, item, static_roles.ROTATE.name, name, due_at, role.db_name)
+    schedule_rotation(mount, item, static_roles.ROTATION_TASK.name, name, due_at, role.db_name)
 
 
 def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> ConvertedLease:

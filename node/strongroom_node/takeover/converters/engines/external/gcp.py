@@ -41,7 +41,7 @@ _KEY_NAME: Final = re.compile(r"projects/(?P<project>[^/]+)/serviceAccounts/(?P<
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the accounts. Our storage prefixes are the same as Vault's."""
     if record := mount.get("config"):
-        with mount.item("config", is_essential=True) as item:  # or the mount would use the node's credentials
+        with mount.item("config", is_essential=True) as item:  # without it, the node's credentials are used
             config = _read_config(item.read_json(record), mount.conversion.now)
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)
@@ -86,7 +86,7 @@ def _read_impersonated_account(fields: JSONFields) -> ImpersonatedAccount:
 
 
 def _convert_managed_account(item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields) -> None:
-    """Store a roleset or static account, and record its grants and keys in its ledger for later deletion."""
+    """Store a roleset or static account. Its ledger records the IAM bindings and keys that must be deleted with it."""
     fields.ignore("Name", "RawBindings")
     is_roleset = records is ROLESETS
     account = _read_managed_account(fields, _read_account_name(fields.object("AccountId") if is_roleset else fields))

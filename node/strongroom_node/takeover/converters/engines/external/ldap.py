@@ -20,7 +20,7 @@ from strongroom_node.engines.ldap.records import (
     hash_name,
     validate_nested_name,
 )
-from strongroom_node.engines.ldap.templates import build_values, generate_username, plan_account, render_ldif
+from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account, render_ldif
 from strongroom_node.namespaces.names import parse_suffix
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.ldap.ldif import DeleteRecord
@@ -29,7 +29,7 @@ from strongroom_node.sdk.reservations import Reservation
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.engines.external.wal import (
-    STATIC_ROTATION,
+    STATIC_ROTATION_WAL_KIND,
     InterruptedRotations,
     read_static_passwords,
 )
@@ -53,7 +53,7 @@ _LOGIN_SETTINGS: Final = (
 )
 """Fields that only the auth method uses. Vault's engine stores them because it shares the method's record type."""
 
-_PREVIOUS_BIND_PASSWORD_SECONDS: Final = 600.0
+_PREVIOUS_PASSWORD_GRACE_SECONDS: Final = 600.0
 """For this long after a root rotation, Vault also tries the previous password, because replicas may lag."""
 
 _SHARED_ACCOUNT_REASON: Final = "another role or library set manages the same account"
@@ -68,14 +68,14 @@ def convert(mount: SourceMount) -> None:
         with mount.item(f"role/{record.name}", "roles") as item:
             role = _read_role(item.read_json(record), record.name, mount.conversion.now)
             ROLES.put(item.tx, _validate_name(record.name), None, role)
-    wal = InterruptedRotations(mount, STATIC_ROTATION, "role_name")
+    wal = InterruptedRotations(mount, STATIC_ROTATION_WAL_KIND, "role_name")
     for record in mount.scan("static-role/"):
         with mount.item(f"static-role/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, record.name, item.read_json(record), wal)
     wal.discard_unclaimed()
     for record in mount.scan("library/"):
         with mount.item(f"library/{record.name}", "library_sets") as item:
-            _convert_set(mount, item, record.name, item.read_json(record))
+            _convert_library_set(mount, item, record.name, item.read_json(record))
 
 
 def _validate_name(name: str) -> str:
@@ -110,7 +110,7 @@ def _convert_config(mount: SourceMount, item: Item, fields: JSONFields) -> None:
     converted = replace(
         converted,
         passwords=replace(converted.passwords, changed_at=rotated_at),
-        fallback_password=previous_password if now < rotated_at + _PREVIOUS_BIND_PASSWORD_SECONDS else "",
+        fallback_password=previous_password if now < rotated_at + _PREVIOUS_PASSWORD_GRACE_SECONDS else "",
     )
     CONFIG.put(item.tx, "", None, converted)
     schedule_rotation(mount, item, root.ROTATE.name, root.TASK_NAME, compute_due_time(item, converted, now))
@@ -128,7 +128,7 @@ def _read_role(fields: JSONFields, name: str, now: float) -> Role:
     )
     with omit_on_error("its username_template or one of its LDIF templates is invalid"):
         username = generate_username(role, name, "token", now)
-        plan_account(role, build_values(username, "password", name, "token", (now, now)))
+        plan_account(role, build_template_values(username, "password", name, "token", (now, now)))
     return role
 
 
@@ -163,10 +163,10 @@ def _convert_static_role(
     schedule_rotation(mount, item, static_roles.ROTATE.name, key, due_at)
 
 
-def _convert_set(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
+def _convert_library_set(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
     usernames = tuple(dict.fromkeys(fields.texts("service_account_names")))
     for key in (f"{prefix}/{username}" for username in usernames for prefix in ("checkout", "password")):
-        if record := mount.get(key):  # claim all records first, so that they share the set's outcome
+        if record := mount.get(key):  # claim first, so that they are carried or omitted with the set
             item.claim(record)
     data = {
         "service_account_names": usernames,
@@ -231,7 +231,7 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
     if lease.data.get("password") not in {None, account.passwords.given.password}:
         return internal
     salted_token = hashlib.sha1((mount.entry.uuid + lease.token).encode(), usedforsecurity=False).hexdigest()
-    if salted_token == account.check_out.token_hash:  # the form in which Vault shows a token to an engine
+    if salted_token == account.check_out.token_hash:  # Vault passes salted tokens to engines
         check_out = replace(account.check_out, token_hash=_hash_token(mount, lease.token))
         ACCOUNTS.put(item.tx.at(mount.view), hash_name(username), account, replace(account, check_out=check_out))
     return internal | {"check_out": account.check_out.id}
@@ -240,8 +240,8 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
 def _hash_token(mount: SourceMount, token: str) -> str:
     """Return the hash of a token's storage key, by which our engine identifies the token."""
     namespaces = mount.conversion.namespaces
-    home = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
-    return hash_name(home.components.tokens.compute_key(token))
+    token_namespace = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
+    return hash_name(token_namespace.components.tokens.compute_key(token))
 
 
 CONVERTER: Final = MountConverter(convert, convert_lease)

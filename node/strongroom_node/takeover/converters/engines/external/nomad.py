@@ -4,7 +4,7 @@ from typing import Final
 from uuid import UUID
 
 from strongroom_node.engines.nomad import config, credentials, roles
-from strongroom_node.engines.nomad.config import LEASE, LeaseConfig
+from strongroom_node.engines.nomad.config import LEASE_CONFIG, LeaseConfig
 from strongroom_node.engines.nomad.engine import ACCESS
 from strongroom_node.engines.nomad.roles import ROLES
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
@@ -28,7 +28,9 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:  # without it, tokens would live longer
             fields = item.read_json(record)
-            LEASE.put(item.tx, "", None, LeaseConfig(ttl=fields.seconds("ttl"), max_ttl=fields.seconds("max_ttl")))
+            LEASE_CONFIG.put(
+                item.tx, "", None, LeaseConfig(ttl=fields.seconds("ttl"), max_ttl=fields.seconds("max_ttl"))
+            )
     for record in mount.scan("role/"):
         with mount.item(f"role/{record.name}", "roles") as item:
             fields = item.read_json(record)

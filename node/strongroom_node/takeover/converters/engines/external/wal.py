@@ -11,11 +11,11 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Record
 
-STATIC_ROTATION: Final = "staticRotationKey"
+STATIC_ROTATION_WAL_KIND: Final = "staticRotationKey"
 
 
 class WALEntry(NamedTuple):
-    """One entry. `data` is not checked for unread fields, because an entry restricts nothing."""
+    """A WAL entry. `data` is not checked for unread fields, because it holds no access restrictions."""
 
     record: Record
     kind: str

@@ -19,7 +19,7 @@ from strongroom_node.engines.pki.acme.records import (
     is_id,
 )
 from strongroom_node.engines.pki.acme.service import NONCE_KEY_BYTES, NONCE_KEY_PATH
-from strongroom_node.engines.pki.engine import CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.takeover.context import SourceMount
 from strongroom_node.takeover.converters.structs import read_struct
@@ -115,7 +115,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
 
 def _set_requester(item: Item, account_id: str, serial: str) -> None:
     """Record which account ordered a certificate, and may therefore revoke it."""
-    path = CERTIFICATES + format_serial_key(parse_serial(serial) or 0)
+    path = CERTIFICATE_PREFIX + format_serial_key(parse_serial(serial) or 0)
     if (packed := item.tx.get(path)) is None:
         raise Obsolete
     stored = msgspec.structs.replace(records.decode_certificate(packed), requester=REQUESTER_PREFIX + account_id)

@@ -1,8 +1,14 @@
 """The certificates and revocations of a PKI mount, converted one at a time."""
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.crl_publisher import REVOKED, put_pending_entry
-from strongroom_node.engines.pki.engine import CERTIFICATES, ISSUER_DIRECTORY, LoadedIssuer, load_directory, load_issuer
+from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX, put_pending_entry
+from strongroom_node.engines.pki.engine import (
+    CERTIFICATE_PREFIX,
+    ISSUER_DIRECTORY,
+    LoadedIssuer,
+    load_directory,
+    load_issuer,
+)
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.paths.revoke import DEFERRED_REVOCATIONS
 from strongroom_node.engines.pki.records import RevocationRecord
@@ -101,7 +107,7 @@ def _convert_revocation(item: Item, fields: JSONFields, issuers: _IssuerIndex) -
     issuer_id = fields.text("issuer_id")
     if issuer_id not in issuers.by_id:
         issuer_id = issuers.find_signer(certificate)
-    if item.tx.get(CERTIFICATES + format_serial_key(certificate.serial_number)) is None:
+    if item.tx.get(CERTIFICATE_PREFIX + format_serial_key(certificate.serial_number)) is None:
         _put_certificate(item.tx, certificate, issuer_id)
     _put_revocation(item.tx, certificate, revoked_at, issuer_id, issuers)
     item.report_write_time(revoked_at)
@@ -111,15 +117,15 @@ def _convert_revocation(item: Item, fields: JSONFields, issuers: _IssuerIndex) -
 def _put_revocation(
     tx: Transaction, certificate: ParsedCertificate, revoked_at: int, issuer_id: str, issuers: _IssuerIndex
 ) -> None:
-    """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists one that has no issuer.
+    """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists it if its issuer is unknown.
 
     A serial number has one record. If another CA has revoked the same number, this revocation gets only a CRL entry.
     """
     serial = format_serial_key(certificate.serial_number)
     issuer = issuers.by_id.get(issuer_id)
     not_after = int(certificate.not_valid_after_utc.timestamp())
-    if (packed := tx.get(REVOKED + serial)) is not None:
-        if issuer is not None and issuer.ca_id != records.decode_revoked(packed).ca_id:
+    if (packed := tx.get(REVOKED_PREFIX + serial)) is not None:
+        if issuer is not None and issuer.ca_id != records.decode_revocation(packed).ca_id:
             put_pending_entry(tx, issuer.ca_id, not_after, serial, encode_entry(certificate.serial_number, revoked_at))
         return
     revocation = RevocationRecord(
@@ -128,7 +134,7 @@ def _put_revocation(
     if issuer is not None and issuer.certificate != certificate:  # a root is not on its own CRL
         record_revocation(tx, certificate.serial_number, revocation)
         return
-    tx.put(REVOKED + serial, records.encode(revocation))
+    tx.put(REVOKED_PREFIX + serial, records.encode(revocation))
     if issuer is None:
         tx.put(DEFERRED_REVOCATIONS + serial, b"")
         if issuers.default is not None:

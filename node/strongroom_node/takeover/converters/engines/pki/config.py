@@ -36,7 +36,7 @@ def convert_config(mount: SourceMount) -> None:
 
 
 def read_urls(fields: JSONFields) -> CertificateURLs:
-    """Read the URLs of a mount or an issuer. They are kept as old certificates have them, even without a scheme."""
+    """Read a mount's or issuer's URLs. They are kept verbatim, even without a scheme, to match old certificates."""
     urls = read_struct(fields, CertificateURLs)
     if not all(url.isascii() for name in URL_LIST_NAMES for url in getattr(urls, name)):
         raise Omitted("a URL is not ASCII, so no certificate can contain it")

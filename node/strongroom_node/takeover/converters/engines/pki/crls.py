@@ -9,8 +9,8 @@ from cryptography import x509
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import (
-    CRLS,
-    REVOKED,
+    CRL_PREFIX,
+    REVOKED_PREFIX,
     build_pending_key,
     find_revocation_signer,
     import_crl,
@@ -91,7 +91,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
     old_crls = [crl for crl in (complete_crl, delta_crl) if crl]
     highest_number = max((crl.number for crl in old_crls), default=0)
     listed_keys = _iter_pending_keys(mount, ca_id, complete_crl.parsed) if complete_crl else ()
-    # The next number follows from those of the stored CRLs, so they must include the last one that was used.
+    # The next CRL number is derived from the stored CRLs, so carry them only if one has the last number used.
     if complete_crl and highest_number >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
         head = CRLHead(
             number=complete_crl.number,
@@ -109,7 +109,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
                 der=delta_crl.der,
             )
             with mount.view.transaction() as tx:
-                tx.put(f"{CRLS}{ca_id}/delta", records.encode(delta_record))
+                tx.put(f"{CRL_PREFIX}{ca_id}/delta", records.encode(delta_record))
         for crl in old_crls:
             mount.store.set_outcome(crl.record.number, Outcome.CARRIED)
         return
@@ -134,7 +134,7 @@ def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevo
     """Yield the storage keys of the pending entries that a CRL lists. Other entries stay pending for the next CRL."""
     for entry in crl:
         serial = format_serial_key(entry.serial_number)
-        if packed := mount.view.get(REVOKED + serial):
-            key = build_pending_key(ca_id, records.decode_revoked(packed).not_after, serial)
+        if packed := mount.view.get(REVOKED_PREFIX + serial):
+            key = build_pending_key(ca_id, records.decode_revocation(packed).not_after, serial)
             if mount.view.index_of(key):
                 yield key

@@ -13,7 +13,7 @@ from strongroom_node.engines.pki.engine import (
     ISSUERS_MAX,
     ISSUING,
     KEY_DIRECTORY,
-    KEYS,
+    KEY_PREFIX,
     LoadedIssuer,
     LoadedKey,
     load_directory,
@@ -72,8 +72,8 @@ _ALGORITHMS: Final = {
 def convert_issuers(mount: SourceMount) -> None:
     """Convert the keys and the issuers, or else the single CA of a mount from before Vault 1.11."""
     old_chains: dict[str, set[bytes]] = {}
-    _convert_directory(mount, KEY_DIRECTORY, "key", _convert_key)
-    _convert_directory(mount, ISSUER_DIRECTORY, "issuer", partial(_convert_issuer, old_chains))
+    _convert_keys_or_issuers(mount, KEY_DIRECTORY, "key", _convert_key)
+    _convert_keys_or_issuers(mount, ISSUER_DIRECTORY, "issuer", partial(_convert_issuer, old_chains))
     if (bundle := mount.get("config/ca_bundle")) and not mount.get(MIGRATION_LOG):
         with mount.item("config/ca", "issuers", is_essential=True) as item:
             _convert_bundle(item, item.read_json(bundle))
@@ -81,7 +81,7 @@ def convert_issuers(mount: SourceMount) -> None:
     mount.discard(MIGRATION_LOG, "config/ca_bundle", "config/ca_bundle.bak", "ca")
 
 
-def _convert_directory(
+def _convert_keys_or_issuers(
     mount: SourceMount, path: str, kind: str, convert_entry: Callable[[Item, str, JSONFields], None]
 ) -> None:
     """Convert all keys or all issuers. If the default is omitted, the mount has no default."""
@@ -127,7 +127,7 @@ def _convert_key(item: Item, key_id: str, fields: JSONFields) -> None:
     fields.ignore("private_key_type", "public_key", "external_key_type")
     is_external = fields.text("external_key_ref")
     key = _parse_external_key(fields) if is_external else _parse_key(fields.text("private_key"))
-    item.tx.put(KEYS + key_id, records.encode(build_key_record(key)))
+    item.tx.put(KEY_PREFIX + key_id, records.encode(build_key_record(key)))
 
 
 def _parse_external_key(fields: JSONFields) -> ExternalKey:
@@ -139,7 +139,7 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
     fields.ignore("serial_number", "revocation_time_utc")
     certificate = _parse_certificate(fields.text("certificate"))
     key_id = fields.text("key_id")
-    key = item.tx.get_checked(KEYS + key_id, LoadedKey) if key_id else None
+    key = item.tx.get_checked(KEY_PREFIX + key_id, LoadedKey) if key_id else None
     if key_id and (key is None or key.stored.public != encode_public_der(certificate.public_key())):
         item.report_change("it cannot sign, because its key is not carried over")
         key_id = ""

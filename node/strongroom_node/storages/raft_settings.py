@@ -24,7 +24,7 @@ from strongroom_storage.files import is_disk_full_error, replace_file
 NODE_ID_FILE: Final = "node-id"
 CLUSTER_PORT: Final = 8201
 
-VOTER_FILE: Final = "ballot-of"
+DATA_OWNER_FILE: Final = "ballot-of"
 """The file with the node ID that owns the data directory. `node-id` holds only a generated default ID."""
 
 
@@ -107,29 +107,29 @@ def load_or_create_node_id(directory: Path) -> str:
         raise ConfigInvalid(f"{file} cannot be read: {error}") from error
 
 
-def require_own_data(directory: Path, node_id: str) -> None:
+def check_data_owner(directory: Path, node_id: str) -> None:
     """Raise ConfigInvalid if the directory holds another node's data, as when two machines share a configuration.
 
     Two nodes with the same ID would both vote, possibly for different leaders in one term. A node may be renamed when
     an operator replaces the membership with `peers.json`.
     """
     try:
-        voter = (directory / VOTER_FILE).read_text(encoding="utf-8")
-        if voter == node_id or not (directory / VOTE_FILE).exists() or find_peers_file(directory) is not None:
+        owner_id = (directory / DATA_OWNER_FILE).read_text(encoding="utf-8")
+        if owner_id == node_id or not (directory / VOTE_FILE).exists() or find_peers_file(directory) is not None:
             return
     except FileNotFoundError:
         return
     except (OSError, ValueError, ClusterError) as error:
         raise ConfigInvalid(f"{directory}: {error}") from error
     raise ConfigInvalid(
-        f'{directory} contains the data of node "{voter}", but the configured node ID is "{node_id}":'
-        f' set node_id = "{voter}", or choose an empty directory to have "{node_id}" join as a new node'
+        f'{directory} contains the data of node "{owner_id}", but the configured node ID is "{node_id}":'
+        f' set node_id = "{owner_id}", or choose an empty directory to have "{node_id}" join as a new node'
     )
 
 
 def record_data_owner(directory: Path, node_id: str) -> None:
     """Record the node ID that owns an opened data directory. On a full disk, this is deferred to the next start."""
-    file = directory / VOTER_FILE
+    file = directory / DATA_OWNER_FILE
     if file.exists() and file.read_text(encoding="utf-8") == node_id:
         return
     try:

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from strongroom_cluster.recovery import StoreDirectory
-from strongroom_node.config import local_copy
+from strongroom_node.config import default_directory
+from strongroom_node.config.default_directory import apply_default_storage_path, claim_legacy_directory
 from strongroom_node.config.listener import ListenerConfig
-from strongroom_node.config.local_copy import apply_default_storage_path, claim_legacy_directory
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
 
@@ -17,7 +17,7 @@ from strongroom_node.config.storage import StorageConfig
 @pytest.fixture(autouse=True)
 def _own_directories(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(local_copy, "_CONTAINER_DIRECTORY", tmp_path / "absent")
+    monkeypatch.setattr(default_directory, "_CONTAINER_DIRECTORY", tmp_path / "absent")
 
 
 def configure(port=8200, url="postgres://u:pw@db/vault", **settings):

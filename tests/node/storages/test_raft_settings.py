@@ -5,7 +5,7 @@ import trustme
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.storage import RaftConfig, RetryJoin
-from strongroom_node.storages.membership import build_join_targets
+from strongroom_node.storages.raft_settings import build_join_targets
 
 
 def build_targets(**settings):

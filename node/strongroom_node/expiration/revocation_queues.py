@@ -1,4 +1,7 @@
-"""Revocation queues per external system, so that an unreachable system does not delay the others."""
+"""Revocation queues per external system, so that an unreachable system does not delay the others.
+
+If a system is unreachable or its queue is full, its due leases are *held*: they wait in the store instead of in memory.
+"""
 
 import asyncio
 import time
@@ -50,7 +53,7 @@ class RevocationQueues:
         self._queues: dict[str, SystemQueue] = {}
         self.running = BackgroundTasks()
         self._queued_ids: set[str] = set()
-        self._waited_intent_ids: set[str] = set()  # IDs of intents that can be revoked without waiting again
+        self._revocable_intent_ids: set[str] = set()  # IDs of intents that can be revoked without waiting again
         self._wait_budget_seconds = CAPACITY_WAIT_SECONDS
         self._batch_finished = asyncio.Event()
 
@@ -139,7 +142,7 @@ class RevocationQueues:
                 try:
                     await self._index.pacer.wait_for_slot()
                     await self._warn_if_late(key, queue, batch)
-                    results = await self._revoker.revoke_batch(batch, unchanged_only=True, has_waited=True)
+                    results = await self._revoker.revoke_batch(batch, unchanged_only=True, skip_creation_wait=True)
                 finally:
                     self._queued_ids.difference_update(lease.id for lease in batch)
                 if not results:
@@ -160,7 +163,7 @@ class RevocationQueues:
         return (
             pending_creation is not None
             and pending_creation.wait_seconds > 0
-            and not (pending_creation.is_claimed and lease.id in self._waited_intent_ids)
+            and not (pending_creation.is_claimed and lease.id in self._revocable_intent_ids)
         )
 
     async def _wait_for_intents(self, intents: list[Lease]) -> None:
@@ -169,7 +172,7 @@ class RevocationQueues:
         Each crash leaves some intents. In the queue, each would block all leases of its system for `wait_seconds`.
         """
         try:
-            self._waited_intent_ids.update(lease.id for lease in await self._revoker.claim_intents(intents))
+            self._revocable_intent_ids.update(lease.id for lease in await self._revoker.claim_intents(intents))
             self._index.notify_due()
         except StorageError as error:
             _log.warning("lease expiration failed; retrying", error=type(error).__name__)
@@ -183,7 +186,7 @@ class RevocationQueues:
         prefix, view = f"held/{key}", self._index.view
         names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)
         queue.cursor = names[-1] if names else ""
-        unreadable_keys = []
+        stale_keys = []
         for name in names:
             lease_id = (view.get(f"{prefix}/{name}") or b"").decode()
             try:
@@ -191,19 +194,19 @@ class RevocationQueues:
             except DECODE_ERRORS:
                 lease = None
             if lease is None or not lease.is_held:
-                unreadable_keys.append(name)
+                stale_keys.append(name)
             elif not self.has_lease(lease.id):
                 self._enqueue_lease(queue, lease)
-        if unreadable_keys:
+        if stale_keys:
             with view.transaction() as tx:
-                for name in unreadable_keys:
+                for name in stale_keys:
                     tx.delete(f"{prefix}/{name}")
             await tx.commit()
 
     async def _record_results(self, queue: SystemQueue, batch: list[Lease], results: Results) -> None:
         """Store the outcome of a batch. If every lease in it hit an outage, mark the system as unreachable."""
         outage_ids = {lease_id for lease_id, error in results.items() if isinstance(error, OUTAGE_ERRORS)}
-        self._waited_intent_ids -= results.keys() - outage_ids
+        self._revocable_intent_ids -= results.keys() - outage_ids
         if outage_ids and len(outage_ids) == len(results):
             queue.record_unreachable(self._now())
             await self.hold_leases([lease for lease in batch if lease.id in outage_ids])

@@ -27,7 +27,7 @@ class Access(StrEnum):
 
 
 def reduce_policy(policy: Policy, query: Query) -> Policy:
-    """Return a policy with only the rules that can match a query. It decides the query as the whole policy does."""
+    """Return a policy with only the rules that can match a query. The decision for that query is unchanged."""
     return Policy(policy.name, tuple(rule for rule in policy.rules if _can_match(rule, query)))
 
 

@@ -15,8 +15,9 @@ PROBE_TIMEOUT_SECONDS = 3.0
 def is_active_node(client: SyncClient, active_node: str, api_addresses: Mapping[str, str]) -> bool:
     """Check whether the client's address leads straight to the active node, and not to a load balancer.
 
-    A load balancer may also send every request to the active node, so the address itself decides: it resolves to that
-    node's own `api_addr`, or it is the node's local listener. An `api_addr` that nodes share is a load balancer's.
+    Responses cannot show this, because a load balancer may also send every request to the active node. The address
+    must therefore resolve to the node's own `api_addr`, or be the node's local listener. An `api_addr` that several
+    nodes share belongs to a load balancer.
     """
     active_address = api_addresses.get(active_node, "")
     if not active_address or list(api_addresses.values()).count(active_address) > 1:

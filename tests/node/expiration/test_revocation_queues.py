@@ -8,8 +8,8 @@ from support.harness.due_work import revoke_all_due
 from support.harness.tokens import DAY, CallsPerIteration
 
 from strongroom_node.expiration import revocation as removal_module
+from strongroom_node.expiration import revocation_queues as queues_module
 from strongroom_node.expiration import schedule
-from strongroom_node.expiration import systems as systems_module
 from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.sdk.errors import SystemUnreachable
 from strongroom_storage.errors import FrameInvalid
@@ -99,7 +99,7 @@ async def test_hanging_revocation_does_not_block_others_of_its_system(harness, o
 async def test_due_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
-    monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr(queues_module, "CAPACITY_WAIT_SECONDS", 0.01)
     harness.attach()
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     resume = asyncio.Event()
@@ -218,7 +218,7 @@ async def test_intents_left_by_crashes_do_not_delay_other_revocations_of_their_s
 ):
     monkeypatch.setattr(schedule, "QUEUED_MAX", waiting_max)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
-    monkeypatch.setattr(systems_module, "CAPACITY_WAIT_SECONDS", 0.0)
+    monkeypatch.setattr(queues_module, "CAPACITY_WAIT_SECONDS", 0.0)
     wait_is_over, leases_are_revoked = asyncio.Event(), asyncio.Event()
     intents, leases, sleeps = [], [], []
 

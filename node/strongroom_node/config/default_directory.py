@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.config.storage import DATABASE_LOGINS
+from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
 from strongroom_storage.files import replace_file
 
@@ -22,7 +22,7 @@ _LOCK_FILE: Final = "postgresql/lock"
 def apply_default_storage_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
     """Return the configuration with a database storage's default `path` filled in. No directory is created."""
     storage = config.storage
-    if storage is None or storage.type not in DATABASE_LOGINS or "path" in storage.settings:
+    if storage is None or storage.type not in DATABASE_CREDENTIAL_VARIABLES or "path" in storage.settings:
         return config
     settings = {**storage.settings, "path": str(_choose_directory(config, environ))}
     return replace(config, storage=replace(storage, settings=settings))
@@ -44,7 +44,7 @@ def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     node_directory = legacy_directory.with_name(f"{legacy_directory.name}-{fingerprint}")
     if config.storage is None or config.storage.type != "postgresql":
         return node_directory
-    # The legacy directory may hold undelivered audit records, so the first node that finds it free keeps it.
+    # The legacy directory may hold undelivered audit records, so the first node that finds it unused claims it.
     return (
         legacy_directory
         if not node_directory.exists() and _is_available(legacy_directory, fingerprint)
