@@ -52,7 +52,9 @@ def test_instruction_count_beyond_the_tolerance_fails_and_reports_the_case(node:
         instructions.main([])
 
 
-def test_another_platform_is_reported_and_not_checked(node: FakeNode, capsys: pytest.CaptureFixture[str]) -> None:
+def test_budget_of_another_platform_is_reported_as_not_checked(
+    node: FakeNode, capsys: pytest.CaptureFixture[str]
+) -> None:
     budget.save_budget(Budget("another platform", {"kv-read": node.count // 2}))
     assert instructions.main([]) == 0
     assert "NOT CHECKED" in capsys.readouterr().out

@@ -51,7 +51,7 @@ def test_single_connection_case_must_meet_its_targets_against_the_fastest_peer()
     assert "p50" in judge(build_figures(600) | {"p50_us": 499.0})
 
 
-def test_change_is_reported_only_if_the_rounds_do_not_overlap():
+def test_performance_change_is_reported_only_if_the_old_and_new_ratio_ranges_do_not_overlap():
     before = {"cpu_ratio": 7.0, "cpu_ratios": [6.5, 7.5]}
     assert classify_change(before, {"cpu_ratio": 5.0, "cpu_ratios": [4.8, 5.2]}) == "worse"
     assert classify_change(before, {"cpu_ratio": 9.0, "cpu_ratios": [8.0, 9.5]}) == "better"
@@ -64,7 +64,7 @@ def build_samples(**changes):
     return [{**defaults, **{name: values[number] for name, values in changes.items()}} for number in range(9)]
 
 
-def test_soak_fails_if_usage_grows_from_the_second_to_the_last_third():
+def test_soak_fails_if_resource_usage_grows_in_the_last_third_of_the_run():
     assert soak.find_regressions(build_samples()) == []
     assert soak.find_regressions(build_samples(anonymous_mib=[40, 50, 60, 70, 70, 70, 70, 71, 70])) == []
     assert soak.find_regressions(build_samples(anonymous_mib=range(60, 105, 5))) == ["anonymous_mib grew from 80 to 95"]

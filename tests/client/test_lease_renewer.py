@@ -28,7 +28,9 @@ def test_renewal_or_replacement_is_scheduled_before_every_expiry(ttl, is_renewab
 @pytest.mark.parametrize(
     ("last", "reason"), [(grant(20), ReplaceReason.EXPIRING), (fail(400, "lease not found"), ReplaceReason.DENIED)]
 )
-async def test_a_lease_is_renewed_until_the_server_shortens_or_denies_it(scripted, session, clock, start, last, reason):
+async def test_lease_is_renewed_until_the_server_caps_its_ttl_or_denies_the_renewal(
+    scripted, session, clock, start, last, reason
+):
     scripted.script(RENEW, grant(90), fail(503), grant(90), last)
     task = start(LeaseRenewer(session, "db/1", 90, is_renewable=True).run())
     for seconds in (60, 60, 0.25, 60):

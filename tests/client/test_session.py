@@ -159,7 +159,7 @@ async def test_omitted_settings_come_from_the_environment(scripted, monkeypatch)
     assert (request.get_header("X-Vault-Token"), request.get_header("X-Vault-Namespace")) == ("t", "team/")
 
 
-def test_an_explicit_ca_is_verified_regardless_of_the_environment(monkeypatch):
+def test_explicit_ca_cert_overrides_vault_skip_verify(monkeypatch):
     monkeypatch.setenv("VAULT_SKIP_VERIFY", "true")
     address = f"http://127.0.0.1:{free_port()}"
     assert Client(address).settings.skip_verify

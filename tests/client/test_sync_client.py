@@ -226,7 +226,7 @@ def test_request_is_sent_over_a_unix_socket(tmp_path: Path) -> None:
         assert response.json() == {"sealed": False}
 
 
-def test_dry_run_sends_only_requests_that_are_exempt(vault: FakeVault) -> None:
+def test_dry_run_sends_no_request_unless_ignore_dry_run_is_set(vault: FakeVault) -> None:
     vault.add_response("GET", "a", {"data": {}})
     client = SyncClient(Settings(address=vault.address), "hvs.secret", is_dry_run=True)
     client.call("GET", "a", ignore_dry_run=True)

@@ -57,7 +57,7 @@ def test_records_carry_the_index_of_their_change() -> None:
     assert machine.backend.get(b"b") == bytes(7) + b"\x02\x00three"
 
 
-def test_generation_counts_the_commands_that_touch_its_key_class() -> None:
+def test_key_class_generation_is_incremented_once_per_command_that_modifies_the_class() -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"core/mounts/a", b"x"), (b"core/auth/b", b"x"), (b"core/mountsx", b"x")]))
     machine.apply(2, 1, encode_write([(b"core/auth/b", None), (b"sys/policy/acl/p", b"x")]))

@@ -236,7 +236,7 @@ async def test_rejected_proposal_also_fails_the_queued_writes(is_active: bool) -
     assert third.result() == 1
 
 
-async def test_unknown_outcome_is_reported_and_fails_the_log() -> None:
+async def test_unknown_commit_outcome_is_reported_and_later_writes_raise_log_failed() -> None:
     log = SlowLog()
     commit = GroupCommit(log, FakeClock(1.0))
     first = commit.submit([(b"1", b"v")])

@@ -125,7 +125,7 @@ def test_zeroed_sectors_in_the_middle_are_rejected(tmp_path: Path) -> None:
             FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
 
 
-def test_sync_with_any_lost_sector_is_truncated_on_open(tmp_path: Path) -> None:
+def test_torn_write_with_any_lost_sector_is_truncated_on_open(tmp_path: Path) -> None:
     """The records of one sync reach the disk in any order. None was acknowledged, so none may prevent startup."""
     write(tmp_path, [b"kept"]).close()
     journal = FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
@@ -270,7 +270,7 @@ def test_record_search_terminates_on_arbitrary_bytes(junk: bytes, index: int) ->
     record.find_durability_proof(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
 
 
-def test_record_that_proves_durability_is_found_at_any_offset() -> None:
+def test_scan_finds_a_later_record_whose_durable_index_covers_the_corrupt_entry() -> None:
     junk = b"\x00\x00\x00\x00\x00\x07" * 9
     valid_record = record.encode(300, 2, 299, b"data")
     header = record.RecordHeader(4, 300, 2, 299, crc32(b"data"))

@@ -55,7 +55,7 @@ def test_error_in_an_apply_listener_fails_the_node() -> None:
     assert [type(failure) for failure in failures] == [ZeroDivisionError]
 
 
-async def test_wait_until_applied_fails_for_the_index_after_the_applied_one() -> None:
+async def test_wait_until_applied_returns_false_for_an_unapplied_index() -> None:
     class FixedLog(NotifyingLog):
         applied_index = 5
 

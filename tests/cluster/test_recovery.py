@@ -36,7 +36,7 @@ CLEAN_BEFORE, POWER_LOST = StateMarker("another boot", is_clean=True), StateMark
         (None, None, True, 1, StoreSource.JOURNAL),
     ],
 )
-def test_store_source_depends_on_marker_checkpoint_and_journal(
+def test_store_recovery_source_depends_on_the_state_marker_checkpoint_and_journal(
     marker: StateMarker | None, checkpoint: int | None, has_live: bool, journal_start: int | None, expected: object
 ) -> None:
     if expected is StoreCorrupt:

@@ -155,7 +155,7 @@ async def test_store_opens_after_a_power_loss_right_after_creation(tmp_path: Pat
     await reopened.close()
 
 
-async def test_a_clean_store_is_trusted_after_a_reboot(tmp_path: Path) -> None:
+async def test_cleanly_closed_store_is_not_rebuilt_after_a_reboot(tmp_path: Path) -> None:
     store = await open_unsealed(tmp_path)
     await put(store, ("a", b"1"))
     await store.close()

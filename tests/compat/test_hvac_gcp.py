@@ -98,7 +98,7 @@ def test_hvac_manages_the_auth_method_and_logs_in(root, mount, root_key, deploy_
         api.read_role("web", **at)
 
 
-def test_auth_method_documentation_examples_run_as_printed(server, root_key, deploy_key, tmp_path):
+def test_auth_method_documentation_examples_run_unmodified(server, root_key, deploy_key, tmp_path):
     (tmp_path / "strongroom-key.json").write_text(root_key.file)
     (tmp_path / "deploy-key.json").write_text(deploy_key.file, encoding="utf-8-sig")
     run_page(server, tmp_path, "auth/gcp.md")
@@ -147,7 +147,7 @@ def test_hvac_manages_the_secrets_engine(root, gcp, root_key, unique):
     assert not [email for email in gcp.iam.accounts if email.startswith(("vaultkeys", "vaulttokens"))]
 
 
-def test_secrets_engine_documentation_examples_run_as_printed(server, root_key, deploy_key, tmp_path):
+def test_secrets_engine_documentation_examples_run_unmodified(server, root_key, deploy_key, tmp_path):
     (tmp_path / "strongroom-key.json").write_text(root_key.file)
     run_page(server, tmp_path, "engines/gcp.md")
     assert json.loads((tmp_path / "deploy.json").read_text())["private_key_id"] in deploy_key.account.keys

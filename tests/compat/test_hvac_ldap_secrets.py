@@ -29,7 +29,7 @@ async def test_every_hvac_call_of_the_ldap_engine_succeeds(root, unique, slapd):
     root.sys.disable_secrets_engine(mount)
 
 
-async def test_manual_examples_run_as_printed(slapd, tmp_path):
+async def test_ldap_engine_documentation_examples_run_unmodified(slapd, tmp_path):
     tree = await create_managed_tree(slapd)
     (tmp_path / "ldap-ca.pem").write_text(slapd.ca_pem)
     (tmp_path / "ldap-password").write_text(MANAGER_PASSWORD)

@@ -137,7 +137,7 @@ class TestOpenBao(ImportSuite):
         assert read_history(target, "secret", "app") == read_history(source, "secret", "app")
         assert target.get("identity/entity/name/Ann")["id"] == entity
 
-    def test_the_guides_commands_run_as_printed(self, source, target, tmp_path):
+    def test_commands_in_the_import_guide_run_unmodified(self, source, target, tmp_path):
         source.post("secret/data/a", data={"k": MARKED})
         environment = {"OLD_ADDR": source.address, "OLD_TOKEN": source.token, "VAULT_ADDR": target.address}
         environment |= {"VAULT_TOKEN": target.token, "PATH": os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])}

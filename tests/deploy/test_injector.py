@@ -44,7 +44,7 @@ def test_the_init_container_writes_the_same_files_as_openbao(pod, account, tmp_p
     assert any(b"ss" in contents for contents, _ in files.values())
 
 
-async def test_the_sidecar_resumes_the_token_of_the_init_container(pod, request):
+async def test_sidecar_reuses_the_token_of_the_init_container(pod, request):
     await pod.check_sidecar("vault" if request.node.callspec.params["pod"] == "host" else "/bin/vault")
 
 

@@ -13,7 +13,7 @@ from strongroom_node.core.hold import TakeoverState
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
-def test_takeover_hold_applies_on_every_node_until_a_standby_forwards_the_activation(tmp_path):
+def test_takeover_hold_applies_on_every_node_until_the_cluster_is_activated_through_a_standby(tmp_path):
     options = {"extra": "raw_storage_endpoint = true", "binary": write_workers_only_command(tmp_path)}
     with running_rabbitmq() as rabbitmq, running_cluster(tmp_path, **options) as cluster:
         leader = cluster.leader()

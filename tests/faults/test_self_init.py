@@ -83,7 +83,7 @@ def require_one_cluster(cluster):
 @pytest.mark.parametrize(
     "storage", ["raft", *(pytest.param(name, marks=pytest.mark.slow) for name in ("postgresql", "mysql"))]
 )
-def test_nodes_that_start_together_form_one_audited_cluster(cluster):
+def test_nodes_that_start_together_form_one_cluster_and_audit_its_initialization(cluster):
     start_together(cluster, cluster)
     require_one_cluster(cluster)
     (founder,) = [node for node in cluster if "running the initialize requests" in node.log]
@@ -92,7 +92,7 @@ def test_nodes_that_start_together_form_one_audited_cluster(cluster):
 
 
 @pytest.mark.slow
-def test_audit_log_of_the_founder_verifies(cluster):
+def test_audit_log_of_the_initializing_node_passes_verification(cluster):
     start_together(cluster, cluster)
     require_one_cluster(cluster)
     environment = {"VAULT_ADDR": cluster["n0"].address, "VAULT_TOKEN": cluster.token, "HOME": str(cluster.folder)}
@@ -115,7 +115,7 @@ def test_raft_nodes_wait_for_all_peers_before_they_initialize_a_cluster(cluster)
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
 @pytest.mark.parametrize("step", STEPS)
-def test_nodes_form_exactly_one_cluster_if_the_founder_is_killed(cluster, storage, step):
+def test_nodes_form_exactly_one_cluster_if_the_initializing_node_is_killed(cluster, storage, step):
     founder, *others = cluster
     if storage == "raft":
         start_together(cluster, others)
@@ -130,7 +130,7 @@ def test_nodes_form_exactly_one_cluster_if_the_founder_is_killed(cluster, storag
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["postgresql", "mysql"])
 @pytest.mark.parametrize("step", ["requests done", "log acquired"])
-def test_founder_that_is_partitioned_from_the_database_does_not_overwrite_its_successor(cluster, step):
+def test_initializing_node_that_resumes_after_a_pause_does_not_overwrite_the_new_cluster(cluster, step):
     founder, *others = cluster
     with ThreadPoolExecutor() as threads:
         starting = threads.submit(start_interrupted, cluster, founder, step, "SIGSTOP")
@@ -147,7 +147,7 @@ def test_founder_that_is_partitioned_from_the_database_does_not_overwrite_its_su
 
 
 @pytest.mark.slow
-def test_founder_that_lost_its_disk_waits_for_its_cluster_and_rejoins(cluster):
+def test_initializing_node_that_lost_its_disk_waits_for_its_cluster_and_rejoins(cluster):
     founder, *others = cluster
     start_together(cluster, cluster)
     cluster_id = require_one_cluster(cluster)
@@ -203,7 +203,7 @@ def test_restored_snapshot_replaces_the_initial_state_and_the_stanzas_do_not_run
 
 
 @pytest.mark.slow
-def test_failed_initialize_request_stops_the_founder_and_a_corrected_stanza_succeeds(cluster):
+def test_failed_initialize_request_stops_the_node_and_a_corrected_stanza_succeeds(cluster):
     founder, *others = cluster
     start_together(cluster, others)
     stanzas = founder.extra

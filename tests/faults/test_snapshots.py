@@ -208,7 +208,7 @@ def create_static_seal(tmp_path: Path) -> str:
 
 
 @pytest.mark.slow
-def test_auto_unseal_opens_a_force_restored_snapshot(tmp_path: Path) -> None:
+def test_force_restored_snapshot_is_auto_unsealed(tmp_path: Path) -> None:
     seal = create_static_seal(tmp_path)
     with running_kv_cluster(tmp_path / "a", 1, seal) as first, running_kv_cluster(tmp_path / "b", 3, seal) as second:
         first.leader().put("moved", value="from a")

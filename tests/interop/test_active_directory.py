@@ -109,7 +109,7 @@ async def test_rewriting_the_original_bindpass_keeps_the_rotated_password(node, 
     assert "both are stored" in response.warnings[0]
 
 
-async def test_bindpass_written_after_a_reset_is_used_once_the_rotated_password_expires(node, unit):
+async def test_bindpass_written_after_an_external_password_reset_is_used_once_the_rotated_password_expires(node, unit):
     await node.request("update", "ldap/rotate-root")
     await reset_password(unit, "vault")
     await node.request("update", "ldap/config", bindpass=RESET_PASSWORD)

@@ -175,7 +175,7 @@ async def test_client_certificate_logs_in(node, mongodb, connection):
     assert mongodb.can_read(*await issue(node), "shop")
 
 
-async def test_server_of_another_ca_is_rejected(node, monkeypatch):
+async def test_server_certificate_from_an_untrusted_ca_is_rejected(node, monkeypatch):
     monkeypatch.setattr(mongodb_session, "CONNECT_TIMEOUT_SECONDS", 1)
     error = await node.expect_error("update", "database/config/mongo", tls_ca=trustme.CA().cert_pem.bytes().decode())
     assert "CERTIFICATE_VERIFY_FAILED" in str(error)

@@ -73,7 +73,7 @@ def test_restored_transit_key_keeps_its_type_and_key_material(clients, source_na
         assert call(target, f"verify/{name}", input=INPUT, signature=signature, **context)["valid"]
 
 
-def test_audit_log_of_vault_is_accepted_whichever_record_it_starts_with(clients, tmp_path):
+def test_file_device_appends_to_a_vault_audit_log_that_starts_with_any_record_type(clients, tmp_path):
     vault = clients["vault"]
     vault.sys.enable_audit_device("file", options={"file_path": str(tmp_path / "vault.log")})
     vault.sys.list_mounted_secrets_engines()

@@ -75,7 +75,7 @@ def test_the_health_check_of_vault_reports_the_same_for_both_servers(servers, tm
     assert reports[0][1]["crl_validity_period"] == ["ok", "ok"], "the complete CRL and the delta CRL"
 
 
-def test_settings_are_read_back_as_from_vault(servers):
+def test_pki_settings_read_back_with_the_same_values_as_in_vault(servers):
     """The settings have their own mount, because the health check connects to the cluster path of the one it checks."""
     for _, client in servers:
         client.sys.enable_secrets_engine("pki", path="settings")

@@ -46,7 +46,7 @@ def test_lock_files_reference_no_package_index() -> None:
     assert hosts <= PUBLIC
 
 
-def test_every_dependency_is_locked_at_or_above_its_bound() -> None:
+def test_every_dependency_is_locked_at_or_above_its_minimum_version() -> None:
     project = tomllib.loads((PROJECT / "pyproject.toml").read_text())
     wanted = [*project["project"]["dependencies"]]
     wanted += [item for extra in project["project"]["optional-dependencies"].values() for item in extra]

@@ -37,5 +37,5 @@ def test_checksums_have_the_format_of_sha256sum(tmp_path):
     assert (tmp_path / "SHA256SUMS").read_text() == f"{hashlib.sha256(b'wheel').hexdigest()}  a.whl\n"
 
 
-def test_current_release_is_recorded_for_the_upgrade_tests():
+def test_current_release_has_a_snapshot_for_the_upgrade_tests():
     assert (PROJECT / "tests/vectors/releases" / build_version.RELEASE / "state.snap").exists()

@@ -19,7 +19,7 @@ def simulate(start, seeds):
     return result.stdout
 
 
-def test_a_secondary_always_has_the_primarys_records_at_its_position():
+def test_secondary_always_has_the_records_that_the_primary_had_at_the_same_log_position():
     lines = simulate(start=0, seeds=5).splitlines()[1:]
     counts = {name: int(count) for name, count in (line.split(": ") for line in lines)}
     assert counts["comparisons"] > 100

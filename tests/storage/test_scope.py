@@ -61,7 +61,7 @@ async def test_a_hook_that_raises_discards_the_whole_transaction(barrier):
     assert barrier.root_view.get("x") is None
 
 
-async def test_every_hook_runs_for_a_tenant_deletion_that_is_not_the_last_write(barrier):
+async def test_every_tenant_write_hook_runs_when_a_tenant_key_is_deleted_before_a_root_namespace_write(barrier):
     calls = []
     barrier.add_tenant_write_hook(lambda _tx: calls.append(1))
     barrier.add_tenant_write_hook(lambda _tx: calls.append(2))

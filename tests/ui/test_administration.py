@@ -200,7 +200,7 @@ def test_a_token_that_may_only_read_is_offered_no_changes(tab, api):
     api.send("DELETE", f"sys/namespaces/{name}")
 
 
-def test_name_of_a_new_namespace_cannot_address_another_endpoint(tab, api):
+def test_new_namespace_name_cannot_inject_the_path_of_another_endpoint(tab, api):
     other = api.create_namespace().namespace
     tab.go("sys/namespaces/")
     tab.click("Create a namespace")

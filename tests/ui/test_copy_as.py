@@ -94,12 +94,12 @@ def test_policy_and_mount_editors_are_copied_as_commands(tab, api, run):
         ("sys/explain?path=%03id%0D%1B[201~", "policy explain read '\ufffdid\ufffd\ufffd[201~'"),
     ],
 )
-def test_a_link_cannot_add_a_flag_or_a_control_character_to_a_command(tab, route, ending):
+def test_crafted_url_cannot_inject_a_flag_or_a_control_character_into_a_copied_command(tab, route, ending):
     tab.allow("status of 400")
     tab.go(route)
     assert copy_as(tab)[0] == f"strongroom {ending}"
 
 
-def test_a_link_cannot_add_shell_syntax_to_the_command_of_an_empty_list(tab):
+def test_crafted_url_cannot_inject_shell_syntax_into_the_command_shown_for_an_empty_list(tab):
     tab.go("auth/approle/role/$(id)/secret-id/")
     assert tab.page.inner_text("main pre") == "strongroom path-help 'auth/approle/role/$(id)/secret-id'"

@@ -145,7 +145,7 @@ def test_engine_without_handwritten_pages_is_fully_usable_through_generated_page
     assert f"{mount}/" not in api.read("sys/mounts")
 
 
-def test_opening_a_page_creates_no_lease_and_submitting_it_does(tab, api):
+def test_opening_a_page_creates_no_lease_until_the_user_generates_credentials(tab, api):
     with running_rabbitmq() as broker:
         mount = api.mount("rabbitmq")
         api.write(f"{mount}/config/connection", **broker.connection)

@@ -166,7 +166,7 @@ def test_mfa_passcode_is_requested_after_the_password(tab, api, userpass):
     tab.expect_title("Home")
 
 
-def test_oidc_login_works_on_an_advertised_mount(open_tab, api):
+def test_oidc_login_works_on_a_mount_with_unauth_listing_visibility(open_tab, api):
     mount = unique("sso")
     with running_provider() as provider:
         api.write(f"sys/auth/{mount}", type="oidc", config={"listing_visibility": "unauth"})

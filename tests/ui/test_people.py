@@ -142,7 +142,7 @@ def test_renewal_in_the_account_dialog_reports_the_new_expiry(tab, api):
     expect(tab.page.get_by_role("dialog")).to_have_count(0)
 
 
-def test_person_and_group_are_edited_and_deleted_after_their_effect_is_shown(tab, api):
+def test_person_and_group_are_edited_with_a_preview_of_policy_changes_and_the_person_is_deleted(tab, api):
     name, group, dialog = unique("person"), unique("group"), tab.page.get_by_role("dialog")
     api.write(f"auth/userpass/users/{name}", password="pw")
     entity = api.write(f"auth/userpass/login/{name}", password="pw")["auth"]["entity_id"]

@@ -109,7 +109,7 @@ def test_an_edit_preserves_other_values_and_shows_a_concurrent_change(tab, api):
     assert api.read(f"{mount}/data/app")["data"] == {**data, "a": "2"}
 
 
-def test_numbers_keep_their_text_through_an_edit_an_undo_and_a_comparison(tab, api):
+def test_json_number_literals_are_preserved_exactly_through_an_edit_an_undo_and_a_diff(tab, api):
     mount = api.mount("kv-v2")
     numbers = '"n":2.0,"nested":[1E3,-0.0],"rate":0.123456789012345678901,"v":1.10'
 

@@ -55,7 +55,7 @@ def test_downloaded_shares_unseal_a_new_node_after_the_unseal_progress_is_reset(
     assert API(cluster.leader().address, token).read("auth/token/lookup-self")["policies"] == ["root"]
 
 
-def test_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_restored(start_node):
+def test_init_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_restored(start_node):
     tab, cluster = start_node(STATIC_SEAL)
     tab.click("Initialize")
     tab.expect_text("Save the keys")

@@ -172,7 +172,7 @@ async def test_long_poll_yields_chunks_and_times_out_when_the_stream_stalls(scri
             await anext(stream)
 
 
-async def test_plaintext_that_follows_the_response_to_connect_is_never_read_as_a_response(secured, ca):
+async def test_plaintext_injected_after_the_proxy_connect_response_is_not_read_as_the_server_response(secured, ca):
     async def copy(reader, writer):
         while chunk := await reader.read(65536):
             writer.write(chunk)

@@ -300,7 +300,7 @@ async def test_truncated_or_modified_archive_is_not_staged(stage):
             assert extract_files(data) == extract_files(original)
 
 
-async def test_record_one_index_after_the_snapshot_is_rejected(stage):
+async def test_record_with_an_index_above_the_snapshot_index_is_rejected(stage):
     store = await create_store()
     records = {key: stored for key, stored in store.backend.open_read_view().items() if layout.is_archived(key)}
     records[b"k"] = (store.applied_index + 1).to_bytes(8, "big") + b"\x00x"
@@ -321,7 +321,7 @@ async def test_force_does_not_restore_a_format_that_some_nodes_cannot_read(stage
         stage.unpack(data, format=LATEST_FORMAT - 1, is_forced=True)
 
 
-async def test_record_one_index_after_the_restore_index_is_capped(stage):
+async def test_record_index_just_above_the_restore_index_is_capped(stage):
     store = await create_store()
     stage.unpack(build_archive(store), index=store.applied_index - 1)
     backend = stage.open()

@@ -61,7 +61,7 @@ def create_log(database, lease):
 
 
 @pytest.mark.parametrize(("term", "index"), [(6, None), (7, 5), (8, 5), (9, None)])
-async def test_leadership_is_confirmed_only_if_the_leader_row_has_a_term_of_this_leader(term, index):
+async def test_leadership_is_confirmed_only_if_the_term_in_the_leader_row_belongs_to_this_node(term, index):
     log = create_log(FakeDatabase(term), SimpleNamespace(first_term=7, term=8))
     assert await log._verify_leadership() == index
 

@@ -64,7 +64,7 @@ async def test_restore_rejected_by_the_database_reports_the_cause(harness: Datab
     assert leader.backend.get(b"restored") is None
 
 
-async def test_snapshot_pending_restore_survives_compaction(harness: DatabaseHarness, monkeypatch):
+async def test_snapshot_uploaded_for_a_pending_restore_survives_compaction(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
     harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
     await harness.start("a")

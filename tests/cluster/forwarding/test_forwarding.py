@@ -242,7 +242,7 @@ async def test_expired_shutdown_grace_period_is_an_unknown_outcome(active: Activ
         await in_flight
 
 
-async def test_closing_the_sender_fails_running_and_new_requests(active: ActiveNode, standby: ForwardSender) -> None:
+async def test_closing_the_sender_fails_in_flight_and_new_requests(active: ActiveNode, standby: ForwardSender) -> None:
     in_flight = await start_request(active, standby, do="wait")
     await standby.close()
     with pytest.raises(ForwardOutcomeUnknown):

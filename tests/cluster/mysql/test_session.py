@@ -91,7 +91,7 @@ async def test_leadership_can_be_acquired_once_the_database_session_of_the_leade
     assert await new.take_leadership(term, "b:1") > term
 
 
-async def test_a_leader_that_is_never_idle_renews_its_lease(harness: DatabaseHarness, monkeypatch):
+async def test_appends_renew_the_lease_of_a_busy_leader(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr("strongroom_cluster.database.appends.RENEW_INTERVAL_SECONDS", 3600)
     await harness.start("a")
     leader, renewals = await harness.leader(), set()

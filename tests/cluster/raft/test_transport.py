@@ -476,7 +476,7 @@ async def test_server_with_another_node_id_is_rejected() -> None:
 
 
 @pytest.mark.integration
-async def test_connections_under_a_retired_ca_are_reestablished(monkeypatch) -> None:
+async def test_connections_authenticated_by_a_retired_ca_are_closed_and_reestablished(monkeypatch) -> None:
     monkeypatch.setattr(transport, "RETIRED_CA_GRACE_SECONDS", 0.5)
     recorders = [EventRecorder(), EventRecorder()]
     dialed = create_transport("n1", n2="127.0.0.1:1")

@@ -50,7 +50,7 @@ def test_only_a_lossless_promotion_from_the_latest_timeline_is_a_switchover():
     assert not is_switchover([FIRST, Timeline(2, Position("a", 41), Position("a", 41))], [FIRST, PLANNED])
 
 
-def test_surviving_position_is_before_the_earliest_abandoned_entry_of_a_site():
+def test_surviving_position_of_a_site_precedes_its_first_entry_lost_in_a_promotion():
     assert find_surviving_position("a", [FIRST], [FIRST, FORCED]) == Position("a", 40)
     rival = Timeline(2, Position("a", 45), Position("a", 45), is_exact=False)
     assert find_surviving_position("a", [FIRST, rival], [FIRST, FORCED]) == Position("a", 40)

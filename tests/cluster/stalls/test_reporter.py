@@ -120,7 +120,7 @@ async def test_killed_reporter_is_restarted_with_a_warning(pair):
     assert [entry["reason"] for entry in logs if "reporter" in entry["event"]] == ["the reporter exited with status -9"]
 
 
-async def test_connection_under_a_retired_ca_stays_closed_until_the_sender_renews_its_certificate(pair):
+async def test_connection_authenticated_by_a_retired_ca_stays_closed_until_the_sender_renews_its_certificate(pair):
     sender, receiver = pair
     await connect(sender, receiver)
     new_ca = generate_ca(time.time())

@@ -47,7 +47,7 @@ def log_in(server, mount, name, password="correct"):
     return server.request("POST", f"auth/{mount}/login", "", name=name, password=password)
 
 
-def test_storage_is_written_listed_and_deleted(server, mount):
+def test_plugin_writes_lists_and_deletes_storage_entries(server, mount):
     for name in ("a", "b/c"):
         server.write(f"{mount}/items/tree/{name}", value=f"é {name}")
     assert server.read(f"{mount}/items/tree/a") == {"value": "é a"}

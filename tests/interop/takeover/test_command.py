@@ -57,7 +57,7 @@ def test_report_describes_the_source_and_accounts_for_every_record(successor, ol
     assert sorted(report["due"]) == ["expired_leases", "next_rotation"]
 
 
-def test_plan_names_an_unsupported_mount(successor, old_secret, unsupported_mount):
+def test_takeover_plan_lists_an_unsupported_mount_as_omitted(successor, old_secret, unsupported_mount):
     assert list(successor.list_omitted("command")) == ["command-scheduler/"]
 
 

@@ -205,7 +205,7 @@ def provider(source):
     return tokens, read_all(source, *(f"oidc/{path}" for path in (*paths, "provider/default")))
 
 
-def test_mfa_settings_are_unchanged_and_a_totp_seed_keeps_its_own_settings(server, factors):
+def test_mfa_settings_are_unchanged_and_a_totp_seed_keeps_its_period_algorithm_and_digits(server, factors):
     method_id, key, entity_id, reads = factors
     assert_unchanged(server, reads)
     requirement = log_in(server, "factors", "ann")["mfa_requirement"]

@@ -64,7 +64,7 @@ def test_lease_renews_and_its_revocation_deletes_the_account(server, directory):
     assert lease["data"]["username"] not in asyncio.run(directory.tree.read_entries())
 
 
-def test_accounts_are_checked_in_only_by_their_borrower_or_their_own_lease(server, directory):
+def test_library_account_is_checked_in_only_by_its_borrower_or_by_revoking_its_current_lease(server, directory):
     def list_valid():
         loans = (loan["data"] for loan in directory.loans)
         return [accepts(directory.tree, loan["service_account_name"], loan["password"]) for loan in loans]

@@ -74,7 +74,7 @@ def test_enterprise_only_settings_are_applied_through_terraform(terraform, stron
 
 
 @pytest.mark.slow
-def test_settings_that_an_earlier_release_lost_are_applied_after_the_upgrade(
+def test_settings_that_the_provider_skipped_for_an_earlier_release_are_applied_after_the_upgrade(
     terraform, strongroom_target, postgresql_variable
 ):
     terraform.variables["version_override"] = "1.21.0+strongroom"

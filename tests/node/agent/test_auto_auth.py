@@ -24,7 +24,7 @@ def build_auto_auth(app, method: str, config: str, more: str = "") -> str:
 
 
 @pytest.mark.parametrize("method", METHODS)
-def test_every_method_of_the_configuration_can_be_built(method):
+def test_every_configurable_auto_auth_method_can_be_instantiated(method):
     settings = {name: "x" if setting.is_required else setting.default for name, setting in METHODS[method].items()}
     assert callable(build_login_method(MethodConfig(type=method, mount_path="auth/x", settings=settings)).log_in)
 

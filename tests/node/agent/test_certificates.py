@@ -133,7 +133,9 @@ async def test_certificate_is_reissued_when_the_template_starts_to_render_the_ke
 
 
 @pytest.mark.parametrize("damage", ["no destination", "no record", "corrupt record", "record of another user"])
-async def test_certificate_is_not_reused_without_its_destination_and_a_trusted_record(issuer, app, monkeypatch, damage):
+async def test_certificate_is_reissued_if_its_destination_is_missing_or_its_pkicert_file_is_missing_or_untrusted(
+    issuer, app, monkeypatch, damage
+):
     templates = {"out": issuer.call("{{ .Cert }}")}
     await issuer.run(templates)
     before, record = app.read("out"), app.directory / ".out.pkicert"
@@ -152,7 +154,7 @@ async def test_certificate_is_not_reused_without_its_destination_and_a_trusted_r
 
 
 @pytest.mark.parametrize("obstacle", ["directory", "link to a device", "link to itself"])
-async def test_certificate_is_written_even_if_writing_its_record_fails(issuer, app, log, obstacle):
+async def test_certificate_is_rendered_even_if_its_pkicert_file_cannot_be_written(issuer, app, log, obstacle):
     record = app.directory / ".out.pkicert"
     if obstacle == "directory":
         record.mkdir()
@@ -163,7 +165,7 @@ async def test_certificate_is_written_even_if_writing_its_record_fails(issuer, a
     assert "cannot record a certificate" in log.getvalue()
 
 
-async def test_certificate_record_is_private_and_replaces_a_symlink_without_following_it(issuer, app):
+async def test_pkicert_file_is_private_and_replaces_a_symlink_without_following_it(issuer, app):
     record, target = app.directory / ".out.pkicert", app.directory / "target"
     target.write_text("untouched")
     record.symlink_to(target)

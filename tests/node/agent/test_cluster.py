@@ -45,7 +45,7 @@ def read_all(app):
     return [-1 if text is None else int(text) for text in texts]
 
 
-async def test_every_write_reaches_every_file_without_polling(cluster, app):
+async def test_every_agent_renders_every_secret_update_without_polling(cluster, app):
     async with AsyncExitStack() as stack:
         agents = await start_agents(stack, app, [cluster.get_tls_port(node) for node in cluster.standbys()])
         for value in range(1, 21):

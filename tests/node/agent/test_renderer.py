@@ -40,7 +40,7 @@ async def test_listing_and_its_secrets_are_watched_for_changes(app):
         await agent.wait_for(lambda: app.read("out") == "12")
 
 
-async def test_a_shared_command_runs_once_and_not_again_after_a_restart(app):
+async def test_command_shared_by_two_templates_runs_once_and_not_again_after_a_restart(app):
     app.put("a", "MARKED")
     templates = [app.template(name, app.value_of("a"), count_runs(app)) for name in ("one", "two")]
     config = app.configure(*templates, "exit_after_auth = true")
@@ -225,7 +225,7 @@ async def test_write_to_a_full_disk_leaves_the_old_file_unchanged_and_is_retried
     assert "No space left on device" in log.getvalue()
 
 
-async def test_a_missing_directory_is_retried_and_a_deleted_file_is_restored(app):
+async def test_rendering_is_retried_until_the_directory_exists_and_a_deleted_file_is_restored(app):
     config = app.configure(app.template("later/out", "text", "create_dest_dirs = false"))
     async with running_agent(config, ManualClock()) as agent:
         await agent.wait_for(lambda: agent.metric("template.stale") == 1, step=0.1)

@@ -47,7 +47,7 @@ def test_missing_records_are_reported_by_number():
     assert find_faults([*LOG[:2], *LOG[4:]])[0].description == "records 3 to 4 are missing"
 
 
-def test_log_may_start_at_any_record_and_only_an_archive_may_lack_its_last_records():
+def test_verification_allows_a_missing_head_in_any_log_and_a_missing_tail_only_in_an_archived_log():
     assert not find_faults(LOG[6:])
     assert "missing at the end" in find_faults(LOG[:6])[0].description
     assert not find_faults(LOG[:6], is_archive=True)

@@ -102,7 +102,7 @@ def test_stanza_is_applied_on_sighup_and_survives_a_restore_and_a_failover(tmp_p
 
 
 @pytest.mark.slow
-def test_stanza_with_an_unusable_file_stops_the_start_before_the_storage_is_opened(tmp_path) -> None:
+def test_audit_file_that_cannot_be_opened_fails_startup_before_the_storage_is_opened(tmp_path) -> None:
     cluster = Cluster(tmp_path, 1, extra=format_stanza(tmp_path))
     try:
         with pytest.raises(ServerDidNotStart, match=r'server.hcl:\d+:1: audit device "main/": .* unable to open'):

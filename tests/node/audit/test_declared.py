@@ -97,7 +97,7 @@ async def test_record_format_is_not_changed_while_a_node_is_older(node, rules, m
     assert "log_raw" not in get_devices(node)["main/"].options
 
 
-async def test_node_elected_without_the_stanza_keeps_the_device_but_does_not_trust_its_path(node, rules):
+async def test_active_node_without_the_audit_stanza_keeps_the_device_but_enforces_audit_file_dirs(node, rules):
     manager = node.core.audit_manager
     await node.core.active_duties.stop()
     manager.reload(rules(""))
@@ -109,7 +109,7 @@ async def test_node_elected_without_the_stanza_keeps_the_device_but_does_not_tru
     assert not get_devices(node)
 
 
-async def test_device_missing_from_a_replaced_state_is_reported_and_enabled_again(node):
+async def test_declared_device_missing_after_a_restore_is_reported_and_enabled_again(node):
     await node.core.audit_manager.table.remove("main/")
     assert node.core.health()["missing_audit_devices"] == 1
     error = await node.expect_error("update", "sys/audit/main", type="file", options={"file_path": "discard"})

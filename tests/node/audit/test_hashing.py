@@ -34,7 +34,7 @@ def test_raw_json_is_hashed_like_its_decoded_value(json):
 
 
 @pytest.mark.parametrize("first_value", [0, 1 << 64, "\ud800", Hasher], ids=["zero", "long", "surrogate", "object"])
-def test_values_limit_is_exact_for_every_type_of_value(first_value):
+def test_data_is_hashed_as_one_value_only_above_the_value_count_limit_for_every_value_type(first_value):
     hasher = Hasher(b"salt")
     values = [first_value] + [0] * (VALUES_MAX - 2)
     assert set(hasher.hash_data({"a": values}, frozenset())) == {"a"}

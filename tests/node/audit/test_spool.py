@@ -124,7 +124,7 @@ def test_write_whose_first_sector_was_not_persisted_is_truncated(directory):
     assert read_numbers(reopened) == [0, 9]
 
 
-def test_zeros_before_the_padding_do_not_lose_later_records(directory):
+def test_zeroed_bytes_in_the_middle_of_a_segment_do_not_truncate_later_records(directory):
     writer = open_spool(directory)
     writer.append([(A, encode_record(number)) for number in range(8)])
     writer.close()

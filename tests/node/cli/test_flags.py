@@ -71,7 +71,7 @@ def test_flag_value_may_start_with_a_dash() -> None:
     assert not parsed.flags.get_bool("force")
 
 
-def test_repeated_flags_accumulate_or_override() -> None:
+def test_repeated_list_and_map_flags_accumulate_and_the_last_string_flag_wins() -> None:
     flags = parse("-policy=a", "-policy", "b,c", "-metadata=a=b=c", "-metadata=d=", "-field=1", "-field=2").flags
     assert flags.get_list("policy") == ["a", "b,c"]
     assert flags.get_pairs("metadata") == {"a": "b=c", "d": ""}

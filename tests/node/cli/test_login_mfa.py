@@ -65,7 +65,9 @@ def test_non_interactive_login_prints_the_mfa_request_id(strongroom, vault: Fake
     assert not (tmp_path / ".vault-token").exists()
 
 
-def test_constraint_with_several_methods_is_printed_instead_of_prompted(vault: FakeVault, tmp_path: Path) -> None:
+def test_login_prints_an_mfa_constraint_with_several_methods_instead_of_prompting(
+    vault: FakeVault, tmp_path: Path
+) -> None:
     require_mfa(vault, one=[PHONE, PUSH])
     assert "mfa_constraint_one_duo_id" in run_interactive_login(vault, tmp_path)[1]
     assert len(vault.requests) == 1

@@ -76,7 +76,7 @@ def test_a_plugin_is_reloaded_by_type(strongroom, vault: FakeVault):
     assert strongroom("plugin", "reload", "-type=secret", "-mounts=kv").err == "Cannot specify -type with -mounts\n"
 
 
-def test_plugin_registration_names_its_type_only_in_the_path(strongroom, vault: FakeVault):
+def test_plugin_register_sends_the_plugin_type_in_the_path_and_not_in_the_body(strongroom, vault: FakeVault):
     strongroom("plugin", "register", "-sha256=ab", "secret", "x")
     assert vault.requests[0].path == "sys/plugins/catalog/secret/x"
     assert vault.requests[0].json == {"command": "x", "sha256": "ab"}

@@ -225,7 +225,7 @@ async def test_no_token_is_sent_if_both_addresses_lead_to_one_cluster(strongroom
     assert not [request for request in source.requests + target.requests if request.get_header("X-Vault-Token")]
 
 
-async def test_no_token_is_sent_to_an_address_that_changed_between_rounds(strongroom, source):
+async def test_no_token_is_sent_if_the_source_address_points_to_another_cluster_during_the_import(strongroom, source):
     source.script("sys/health", respond_with_health("old"), respond_with_health("old"), respond_with_health("new"))
     code, text = await strongroom("-yes")
     assert (code, "no longer points to the" in text) == (1, True)
@@ -263,7 +263,7 @@ async def test_conflict_is_reported_without_the_keys_or_values_of_the_secret(str
     assert {request.method for request in target.requests} == {"GET"}
 
 
-async def test_an_error_page_that_repeats_the_request_is_not_shown(strongroom, target):
+async def test_error_response_that_echoes_the_request_body_is_not_printed(strongroom, target):
     target.script("kv/a", lambda request: fail(404) if request.method == "GET" else respond(400, request.body + b"!"))
     code, text = await strongroom("-yes")
     assert (code, "POST kv/a: status 400" in text) == (1, True)
@@ -364,7 +364,7 @@ async def test_spaces_around_the_sources_address_are_ignored(strongroom, source)
     assert (await strongroom(f"-from= {source.address} "))[0] == 2
 
 
-async def test_the_address_of_a_ui_page_is_rejected_with_the_address_to_use(strongroom, source):
+async def test_ui_url_as_source_address_is_rejected_and_the_base_url_is_suggested(strongroom, source):
     source.script("sys/health", respond(200, b"<!doctype html>"))
     code, text = await strongroom(f"-from={source.address}/ui/vault/dashboard")
     assert (code, text.endswith(f"must have no path, as in {source.address}\n")) == (1, True)

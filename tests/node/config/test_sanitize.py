@@ -17,7 +17,7 @@ ui = true
 """
 
 
-def test_secret_listener_setting_is_omitted_in_any_case():
+def test_secret_listener_setting_is_omitted_even_if_its_key_is_uppercase():
     text = TEXT.replace("tls_acme_eab_mac_key", "TLS_ACME_EAB_MAC_KEY")
     config = merge_sources([ConfigSource("f", parse_source("f", text))], {}).config
     assert "hunter2" not in json.dumps(sanitize_config(config))

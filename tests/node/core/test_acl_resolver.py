@@ -21,7 +21,7 @@ from strongroom_node.sdk.token import TokenEntry
         (100.0, (), False, None),
     ],
 )
-async def test_token_needs_an_active_entity_that_was_valid_at_its_creation(
+async def test_token_is_invalid_if_its_entity_is_inactive_or_was_imported_after_the_token_was_created(
     node, creation_time, merged_ids, is_active, policies
 ):
     entity = SimpleNamespace(tokens_valid_from=100.0, merged_ids=merged_ids, is_active=is_active, policies=("p",))

@@ -266,7 +266,7 @@ async def test_responses_match_those_of_a_process_with_empty_caches(operator):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("missed", ["policy", "mounts", "groups", "identity", "keys"])
-async def test_comparison_detects_a_cache_that_misses_a_change(operator, monkeypatch, missed):
+async def test_response_comparison_detects_a_cache_that_is_not_invalidated(operator, monkeypatch, missed):
     generation = Barrier.generation
     monkeypatch.setattr(Barrier, "generation", lambda self, name: 1 if name == missed else generation(self, name))
     with pytest.raises(AssertionError, match=r"worker|node|standby"):

@@ -115,7 +115,7 @@ async def test_body_of_a_declared_content_type_is_passed_to_the_handler_undecode
         assert (await post("plain", "application/pkix-crl", b"0", ROOT)).status == 400
 
 
-async def test_verbatim_capture_keeps_its_slashes():
+async def test_path_parameter_of_a_verbatim_path_keeps_repeated_and_trailing_slashes():
     async with connected_client(*PATHS) as client:
         for target, rest in (
             ("MEM//wQ+/Ag==", "MEM//wQ+/Ag=="),

@@ -63,7 +63,7 @@ async def test_lease_creation_renewal_and_forced_revocation_are_rejected_during_
 
 
 @pytest.mark.parametrize("cause", ["expiry", "revoke", "revoke-prefix", "token"])
-async def test_revocation_is_deferred_on_hold_without_failed_attempts_and_runs_after_activation(
+async def test_takeover_hold_defers_a_revocation_until_activation_without_counting_failed_attempts(
     node, prefix, accounts, cause
 ):
     token = await create_token(node, prefix)
@@ -85,7 +85,7 @@ async def test_revocation_is_deferred_on_hold_without_failed_attempts_and_runs_a
     assert accounts.existing == set()
 
 
-async def test_queued_revocation_is_stopped_when_the_hold_is_reinstated(node):
+async def test_already_queued_revocation_does_not_run_during_the_takeover_hold(node):
     accounts = Accounts().install(node)
     await node.request("update", "sys/mounts/db", type="accounts")
     lease_id = (await node.request("read", "db/creds")).secret.lease_id
@@ -96,7 +96,7 @@ async def test_queued_revocation_is_stopped_when_the_hold_is_reinstated(node):
     assert (accounts.existing, components.leases.get_stored(lease_id).attempts) == ({lease_id}, 0)
 
 
-async def test_mount_with_objects_outside_leases_cannot_be_disabled_on_hold(node, prefix, accounts):
+async def test_mount_with_unleased_external_objects_cannot_be_disabled_during_the_takeover_hold(node, prefix, accounts):
     await start_hold(node)
     await expect_hold(node, "delete", f"{prefix}sys/mounts/db")
     await node.request("update", f"{prefix}sys/remount", **{"from": "db", "to": "other"})
@@ -104,7 +104,7 @@ async def test_mount_with_objects_outside_leases_cannot_be_disabled_on_hold(node
 
 
 @pytest.mark.parametrize("force", [False, True])
-async def test_namespace_is_deleted_on_hold_only_without_external_effects(node, force):
+async def test_takeover_hold_rejects_a_namespace_deletion_only_if_it_would_change_an_external_system(node, force):
     accounts = Accounts().install(node)
     await create_namespaces(node, "team", "plain")
     await node.request("update", "team/sys/mounts/db", type="accounts")
@@ -116,7 +116,7 @@ async def test_namespace_is_deleted_on_hold_only_without_external_effects(node, 
     assert accounts.torn_down == set()
 
 
-async def test_accepted_deletion_of_a_namespace_waits_for_the_activation(node):
+async def test_pending_namespace_deletion_is_deferred_until_the_takeover_is_activated(node):
     accounts = Accounts().install(node)
     (namespace_id,) = await create_namespaces(node, "team")
     await node.request("update", "team/sys/mounts/db", type="accounts")
@@ -132,7 +132,7 @@ async def test_accepted_deletion_of_a_namespace_waits_for_the_activation(node):
     assert (accounts.existing, accounts.torn_down) == (set(), {"team/db/"})
 
 
-async def test_tasks_and_periodic_work_of_a_plugin_wait_for_the_activation(node, prefix):
+async def test_plugin_tasks_and_periodic_hooks_are_deferred_until_the_takeover_is_activated(node, prefix):
     runs = []
 
     async def schedule(engine, _request):
@@ -160,7 +160,7 @@ async def test_tasks_and_periodic_work_of_a_plugin_wait_for_the_activation(node,
 
 
 @pytest.mark.parametrize("path", ["intent", "active"])
-async def test_undeclared_plugin_read_fails_on_hold_before_its_external_call(node, path):
+async def test_takeover_hold_fails_a_plugin_read_with_undeclared_side_effects_before_its_external_call(node, path):
     async def begin(engine, request):
         await engine.system.intend(request, Secret("account", ttl=60)).begin()
 
@@ -181,7 +181,9 @@ async def do_nothing(*_arguments):
     [{"connections": lambda _engine: ()}, {"tear_down": do_nothing}, {"secrets": (SecretType("a", do_nothing),)}],
     ids=lambda declaration: next(iter(declaration)),
 )
-async def test_path_of_an_engine_with_external_systems_must_declare_that_it_works_on_hold(node, declaration):
+async def test_takeover_hold_rejects_a_path_of_an_engine_with_external_systems_unless_works_on_hold_is_set(
+    node, declaration
+):
     path = Path("new", update=do_nothing, delete=do_nothing, read=do_nothing, side_effects=True)
     await mount_plugin(node, paths=(path, replace(path, pattern="declared", works_on_hold=True)), **declaration)
     await start_hold(node)
@@ -191,14 +193,14 @@ async def test_path_of_an_engine_with_external_systems_must_declare_that_it_work
 
 
 @pytest.mark.parametrize("path", ["aws/config", "azure", "gcp/config", "ldap/config"])
-async def test_auth_method_does_not_rotate_its_root_credentials_on_hold(node, path):
+async def test_auth_method_rejects_rotate_root_during_the_takeover_hold(node, path):
     method = path.partition("/")[0]
     await node.request("update", f"sys/auth/{method}", type=method)
     await start_hold(node)
     assert isinstance(await node.expect_error("update", f"auth/{path}/rotate-root"), ClusterOnHold)
 
 
-async def test_transit_and_oidc_keys_rotate_only_after_the_activation(node, prefix):
+async def test_transit_and_oidc_keys_rotate_only_after_the_takeover_is_activated(node, prefix):
     async def read_keys():
         transit = await node.request("read", f"{prefix}transit/keys/app")
         token = await node.request("read", f"{prefix}identity/oidc/.well-known/keys")
@@ -217,7 +219,7 @@ async def test_transit_and_oidc_keys_rotate_only_after_the_activation(node, pref
     assert (version, published != before[1]) == (2, True)
 
 
-async def test_pki_revokes_leases_and_refreshes_its_crl_on_hold_but_does_not_tidy(node):
+async def test_pki_revokes_leases_and_rebuilds_its_crl_but_does_not_tidy_during_the_takeover_hold(node):
     await node.request("update", "sys/mounts/pki", type="pki")
     await node.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="700h")
     await node.request("update", "pki/roles/app", allow_any_name=True, key_type="ec", generate_lease=True)
@@ -236,7 +238,7 @@ async def test_pki_revokes_leases_and_refreshes_its_crl_on_hold_but_does_not_tid
     assert (await node.request("read", "pki/tidy-status")).data["state"] != "Inactive"
 
 
-async def test_tokens_renew_and_expire_on_hold_and_their_mount_can_be_disabled(node):
+async def test_tokens_renew_and_expire_and_their_mount_can_be_disabled_during_the_takeover_hold(node):
     await start_hold(node)
     await node.request("update", "sys/auth/approle", type="approle")
     await node.request(
@@ -254,7 +256,9 @@ async def test_tokens_renew_and_expire_on_hold_and_their_mount_can_be_disabled(n
     await node.request("delete", "sys/auth/approle")
 
 
-async def test_lease_of_a_missing_plugin_waits_for_the_activation(node, monkeypatch):
+async def test_revocation_of_a_lease_whose_plugin_is_missing_is_not_attempted_during_the_takeover_hold(
+    node, monkeypatch
+):
     def fail(_mount):
         raise BadRequest("the plugin is not installed")
 

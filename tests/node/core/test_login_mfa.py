@@ -157,7 +157,7 @@ def verify(node, path, auth, method, passcode):
 
 
 @pytest.mark.parametrize("path", ["verify", "admin-verify"])
-async def test_verifications_and_logins_share_the_used_passcodes(node, mfa, path):
+async def test_passcode_used_for_a_login_or_a_verification_cannot_be_reused_for_either(node, mfa, path):
     method, authenticator = mfa
     auth = await log_in_for_self_service(node, method, authenticator)
     with pytest.raises(BadRequest, match="already used"):
@@ -239,7 +239,7 @@ async def test_child_namespace_cannot_verify_or_list_the_enrollments_of_its_pare
             await node.request(operation, f"team/{TOTP}/{path}", auth.client_token, method_id=method_id, **fields)
 
 
-async def test_status_omits_external_services_and_enrollments_are_listed_in_pages(node, mfa):
+async def test_totp_status_omits_a_duo_method_and_the_list_of_enrolled_entities_is_paginated(node, mfa):
     method, authenticator = mfa
     auth = await log_in_for_self_service(node, method, authenticator)
     duo = {"secret_key": "s", "integration_key": "i", "api_hostname": "duo.invalid"}
@@ -253,7 +253,7 @@ async def test_status_omits_external_services_and_enrollments_are_listed_in_page
         assert (await node.request("list", f"{TOTP}/{method}/entities/", **page)).data == {"keys": [entity_id]}
 
 
-async def test_enrollments_are_reported_by_method_and_for_the_caller(node, mfa):
+async def test_totp_status_and_the_list_of_enrolled_entities_report_enrollment_per_method(node, mfa):
     method, authenticator = mfa
     unused = (await node.request("update", TOTP, issuer="i")).data["method_id"]
     bob = (await node.request("update", "identity/entity", name="bob")).data["id"]

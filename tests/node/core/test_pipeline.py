@@ -436,7 +436,7 @@ async def test_login_issues_no_token_if_its_mount_is_disabled_concurrently(node)
 
 
 @pytest.mark.integration
-async def test_openapi_document_is_cached_and_follows_the_mounts(node):
+async def test_openapi_document_is_cached_and_rebuilt_when_the_mounts_change(node):
     first = (await node.request("read", "sys/internal/specs/openapi", "")).raw.body
     assert (await node.request("read", "sys/internal/specs/openapi", "")).raw.body is first
     assert b"/one/" not in first

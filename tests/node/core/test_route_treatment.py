@@ -59,7 +59,7 @@ async def list_declarations(node):
     return [(route, path) for route in routes for path in route.table.paths]
 
 
-async def test_handling_of_every_built_in_route_matches_the_pinned_table(node):
+async def test_handling_of_every_built_in_route_matches_the_golden_file(node):
     rows = {format_row(route, path) for route, path in await list_declarations(node)}
     pinned = {line for line in PINNED.read_text().splitlines() if not line.startswith("#")}
     assert sorted(rows - pinned) == [], f"review these rows, then add them to {PINNED.name}"

@@ -282,7 +282,7 @@ async def test_wrapping_token_is_deleted_after_a_denied_last_use(node):
     assert tokens.walk() == before
 
 
-async def test_token_whose_holder_is_unwrapping_it_cannot_also_be_rewrapped(node):
+async def test_rewrap_is_rejected_during_a_concurrent_unwrap_of_the_same_token(node):
     """The holder's use is not committed yet, and the response is still stored."""
     info = await wrap_data(node)
     results = await asyncio.gather(

@@ -137,7 +137,7 @@ async def test_tenant_cannot_start_the_recording_for_the_cluster(node):
         assert subscriber.position == node.log.get_position()
 
 
-async def test_deny_rule_covers_every_spelling_of_the_path(node):
+async def test_deny_rule_hides_events_whose_policy_path_differs_only_in_case(node):
     rules = format_policy("sys/policies/*") + 'path "sys/policies/acl/hidden" { capabilities = ["deny"] }'
     async with node.subscribe(await create_token(node, "", rules)) as subscriber:
         for name in ("HIDDEN", "visible"):

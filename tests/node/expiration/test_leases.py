@@ -124,7 +124,7 @@ async def test_non_renewable_and_token_leases_cannot_be_renewed(harness):
         await harness.leases.renew(entry.lease_id, 0, renew_secret, lambda _: LIMITS)
 
 
-async def test_token_lease_mirrors_the_token_and_revokes_it(harness):
+async def test_token_lease_has_the_expiry_of_its_token_and_revoking_it_revokes_the_token(harness):
     token, entry = await harness.token(ttl=100)
     lease = harness.leases.get(entry.lease_id)
     assert (lease.issue_time, lease.expire_time, lease.renewable) == (entry.creation_time, entry.expire_time, True)

@@ -6,7 +6,7 @@ import pytest
 from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, Pacer
 
 
-async def test_shared_pacer_spaces_out_the_slots_of_concurrent_work(monkeypatch):
+async def test_shared_pacer_enforces_its_interval_across_concurrent_tasks(monkeypatch):
     pacer, starts = Pacer(), []
     loop, sleep = asyncio.get_running_loop(), asyncio.sleep
     now = 100.0

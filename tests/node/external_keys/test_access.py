@@ -121,7 +121,7 @@ async def test_key_replaced_under_the_same_name_is_rejected(node, hsm, other_key
         await sign(node)
 
 
-async def test_invalid_signature_of_the_right_key_is_not_returned(node, hsm):
+async def test_corrupt_signature_from_the_hsm_is_not_returned(node, hsm):
     hsm.corrupts_signatures = True
     with pytest.raises(UpstreamFailed, match="the returned signature is invalid"):
         await sign(node)
@@ -180,7 +180,7 @@ async def test_rejected_input_does_not_interrupt_other_callers(node):
     await sign(node)
 
 
-async def test_keys_can_be_configured_and_used_on_hold(node, hsm):
+async def test_external_keys_can_be_configured_and_used_during_the_takeover_hold(node, hsm):
     await start_hold(node)
     await hsm.register(node, "ca", KEY, ["app"])
     await sign(node)

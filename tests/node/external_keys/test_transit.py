@@ -55,7 +55,7 @@ async def test_signature_verifies_with_the_external_key_and_with_its_exported_pu
     assert await post(node, "verify/e", input=other, signature=signature, **options) == {"valid": False}
 
 
-async def test_rotation_moves_to_another_key_and_old_ciphertexts_rewrap(node, hsm):
+async def test_rotation_switches_to_another_external_key_and_old_ciphertexts_can_be_rewrapped(node, hsm):
     assert (await create(node, hsm, generate_key("cipher")))["keys"] == {"1": "hsm:k"}
     old = (await post(node, "encrypt/e", plaintext=DATA, associated_data=DATA))["ciphertext"]
     await post(node, "keys/e/rotate", external_key_ref=await hsm.register(node, "k2", generate_key("cipher"), ["app"]))

@@ -50,7 +50,7 @@ def test_formatted_float_round_trips(number):
     st.lists(st.sampled_from([*"%%%vdsqxXcUefgtTp+-#0 .*12é", "[1]", "[9]", "["]), max_size=8).map("".join),
     st.lists(st.sampled_from([None, True, -5, 2**62, 1.5, float("inf"), 2j, "é", [1, None], {"a": "b"}]), max_size=3),
 )
-def test_printf_accepts_any_layout(layout, values):
+def test_printf_accepts_any_format_string(layout, values):
     assert sprintf("<" + layout, *values).startswith("<")
 
 

@@ -87,7 +87,7 @@ async def test_active_duties_start_and_stop_with_leadership() -> None:
     assert harness.events[-1] == "end"
 
 
-async def test_duties_are_retried_after_a_not_active_error_while_the_node_still_leads(monkeypatch) -> None:
+async def test_duties_are_retried_after_a_not_active_error_while_the_node_is_still_leader(monkeypatch) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0.01)
     harness = DutiesHarness()
     harness.failures = [NotActive("lost")]

@@ -487,7 +487,7 @@ def test_node_that_missed_rekeys_and_rotations_rejoins(tmp_path) -> None:
         assert [read(cluster, node, "a") for node in cluster] == [2, 2, 2]
 
 
-def test_membership_follows_a_node_restarted_at_another_address(tmp_path) -> None:
+def test_member_address_is_updated_when_a_node_restarts_at_another_address(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         moved = cluster.standbys()[0]
         cluster.stop(moved)
@@ -498,7 +498,7 @@ def test_membership_follows_a_node_restarted_at_another_address(tmp_path) -> Non
         cluster.wait(lambda: len(cluster.voters()) == 3, "it votes again")
 
 
-def test_node_that_missed_a_rekey_can_lead_after_the_leader_crashes(tmp_path) -> None:
+def test_node_that_missed_a_rekey_can_become_leader_after_the_leader_crashes(tmp_path) -> None:
     with running_cluster(tmp_path, 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         leader, (missing, other) = cluster.leader(), cluster.standbys()

@@ -532,7 +532,7 @@ async def test_standby_without_a_read_index_serves_no_request(monkeypatch, opera
 
 @pytest.mark.parametrize("is_active", [False, True])
 @pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE, Where.LOCAL])
-async def test_read_across_a_restore_is_rejected_unless_it_is_node_local(is_active, where) -> None:
+async def test_read_that_spans_a_restore_is_rejected_unless_it_is_node_local(is_active, where) -> None:
     harness = GatewayHarness(is_active=is_active)
 
     async def restore(request):

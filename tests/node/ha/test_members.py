@@ -93,7 +93,7 @@ async def test_node_is_added_only_with_a_valid_proof_and_only_as_a_learner(activ
     assert "new" in active.log.members.learners
 
 
-async def test_rekey_retires_the_join_key_and_its_challenges(active):
+async def test_rekey_invalidates_the_join_key_and_its_challenges(active):
     solved = active.solve(NEW_NODE)
     await active.barrier.keyring.rekey(bytes(32), {}, {})
     with pytest.raises(BadRequest, match="not issued by this node"):
@@ -163,7 +163,7 @@ async def test_active_node_never_removes_or_demotes_itself(active, operation, vo
     assert (active.log.history, active.roster.all()) == ([], {})
 
 
-async def test_autopilot_never_promotes_a_non_voter_or_a_demoted_node_regardless_of_its_own_report(active):
+async def test_autopilot_never_promotes_a_non_voter_or_a_demoted_node_even_if_it_reports_non_voter_false(active):
     await active.join(JoinCandidate("reader", "reader:8201", non_voter=True))
     await active.membership.demote("c")
     for node_id in ("reader", "c"):

@@ -69,7 +69,7 @@ def test_request_round_trips(request_in) -> None:
     assert describe_fields(decoded) == describe_fields(request_in)
 
 
-def test_non_json_body_is_deferred_with_its_content_type() -> None:
+def test_non_json_body_is_forwarded_unparsed_with_its_content_type() -> None:
     headers = CIMultiDictProxy(CIMultiDict([("Content-Type", "application/ocsp-request")]))
     request = Request(
         Operation.UPDATE, "pki/ocsp", {}, headers=headers, body=b"0\x03", unread=defer_forwarded_body(b"0\x03")

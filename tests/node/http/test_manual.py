@@ -35,7 +35,7 @@ def built_site(site):
     return site
 
 
-async def test_manual_is_served_in_a_sandbox_and_announced_to_the_ui(built_site):
+async def test_manual_is_served_with_a_csp_sandbox_and_declared_in_a_meta_tag_of_the_ui(built_site):
     async with edge(ui=True) as node:
         client = await node.connect()
         assert b'<meta name="manual">' in (await client.get("/ui/")).body

@@ -50,7 +50,7 @@ async def test_stored_group_size_is_updated_even_while_an_older_format_is_in_use
     assert groups.count_members(identity.view, group.id) == 2
 
 
-async def test_deleted_group_leaves_no_size(identity, group):
+async def test_deleting_a_group_deletes_its_stored_size(identity, group):
     await change(identity, group.id, (groups.add_member, ANN))
     with identity.view.transaction() as tx:
         groups.delete(tx, group)

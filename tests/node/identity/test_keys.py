@@ -9,7 +9,7 @@ from strongroom_node.identity.keys import encode_name, is_id, pack_pair, unpack_
 
 @pytest.mark.integration
 @given(st.text(max_size=60), st.text(max_size=60))
-def test_names_share_a_key_only_if_they_differ_in_case_alone(first, second):
+def test_names_share_a_storage_key_only_if_they_differ_in_case_alone(first, second):
     if first.lower() != second.lower():
         assert encode_name(first) != encode_name(second)
 

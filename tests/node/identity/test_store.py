@@ -307,7 +307,7 @@ async def test_user_entered_name_matches_its_alias_case_insensitively(identity, 
     assert store.applied_index == index
 
 
-async def test_alias_keeps_the_spelling_that_the_operator_wrote(identity):
+async def test_alias_renamed_by_an_operator_is_case_sensitive_except_for_user_entered_names(identity):
     entity_id = await identity.ensure_entity(LDAP, "ann")
 
     def rename(tx):
@@ -369,7 +369,7 @@ async def test_login_through_another_mount_keeps_external_group_memberships(iden
     assert identity.get_policies(entity_id) == ("p",)
 
 
-async def test_renamed_group_alias_no_longer_admits_its_old_name(identity):
+async def test_renamed_group_alias_no_longer_matches_its_old_name(identity):
     group_id = await create_group(identity, "x", "p", kind="external")
     alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "old", identity.now())
     for name in ("old", "new"):
@@ -398,7 +398,7 @@ async def test_merge_that_keeps_both_conflicting_aliases_is_rejected(identity):
         await run_in_transaction(identity, lambda tx: entities.merge(tx, target, [source], keep, identity.now()))
 
 
-async def test_alias_that_loses_a_merge_conflict_no_longer_logs_in_as_the_entity(identity):
+async def test_alias_dropped_in_a_merge_conflict_no_longer_resolves_to_the_entity(identity):
     target = identity.get_entity(await identity.ensure_entity(USERPASS, "ann"))
     source = identity.get_entity(await identity.ensure_entity(USERPASS, "anna"))
     keep = frozenset({target.aliases[0].id})

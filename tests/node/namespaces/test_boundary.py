@@ -79,7 +79,7 @@ async def test_requests_in_a_descendant_namespace_consume_token_uses(node):
     assert not list_keys(node, f"ns/{node.ids['a']}/token/accessor")
 
 
-async def test_self_paths_are_handled_in_the_namespace_of_the_token(node):
+async def test_lookup_self_and_revoke_self_are_handled_in_the_namespace_of_the_token(node):
     token = await create_token(node, "a/", f'path "kv/x" {READ}')
     for prefix in ("", "a/", "a/c/", "b/"):
         data = (await node.request("read", f"{prefix}auth/token/lookup-self", token)).data

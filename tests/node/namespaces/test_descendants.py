@@ -63,7 +63,7 @@ async def test_no_namespace_is_created_while_an_older_node_is_a_member(node):
     assert list_keys(node) == before
 
 
-async def test_a_lock_stops_all_requests_to_the_subtree_but_not_expiry(node):
+async def test_api_lock_rejects_all_requests_to_the_subtree_but_leases_still_expire(node):
     token = await create_token(node, "a/c/")
     await node.request("update", "a/sys/auth/userpass", type="userpass")
     lease_id = (await node.request("read", "a/c/accounts/creds")).secret.lease_id
@@ -121,7 +121,7 @@ async def test_existing_api_lock_cannot_be_replaced_and_needs_its_unlock_key_wit
     await node.request("update", f"a/{UNLOCK}/c", operator, unlock_key=key)
 
 
-async def test_child_of_a_locked_namespace_cannot_be_unlocked_from_within(node):
+async def test_child_namespace_cannot_unlock_itself_while_its_parent_is_locked(node):
     key = (await node.request("update", f"{LOCK}/a/c")).data["unlock_key"]
     await node.request("update", f"{LOCK}/a")
     assert isinstance(await node.expect_error("update", f"a/c/{UNLOCK}", unlock_key=key), NamespaceLocked)

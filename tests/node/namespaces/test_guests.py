@@ -140,7 +140,7 @@ async def test_groups_of_descendants_apply_to_a_guest_whose_policies_are_slow_to
     assert await list_readable(node, ann.client_token) == ["a/"]
 
 
-async def test_deny_in_a_group_policy_hides_a_name_that_the_token_namespace_allows_listing(node):
+async def test_deny_in_a_group_policy_hides_a_secret_from_search_despite_a_grant_in_the_token_namespace(node):
     ann = await log_in(node)
     member = {"member_entity_ids": [ann.entity_id]}
     await node.request("update", "a/kv/hidden", owner="a/")

@@ -149,7 +149,7 @@ async def test_tenant_at_its_byte_limit_can_delete_and_revoke_but_not_add_data(n
         ("withdraw", True, True),
     ],
 )
-async def test_plugin_path_is_exempt_from_the_byte_limit_by_its_pattern_unless_it_declares_otherwise(
+async def test_byte_limit_exemption_of_a_plugin_path_depends_on_its_pattern_unless_frees_storage_is_set(
     pattern, frees_storage, is_exempt
 ):
     async def store_record(engine, _request):

@@ -24,7 +24,7 @@ def test_invalid_namespace_name_is_rejected_with_the_violated_rule(name, rule):
 
 
 @given(st.text(max_size=70) | st.text("aZ9-_.+/ ", max_size=4))
-def test_lookup_accepts_exactly_the_names_that_creation_does(name):
+def test_is_valid_name_agrees_with_validate_name(name):
     try:
         validate_name(name)
     except BadRequest:

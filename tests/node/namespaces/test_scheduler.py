@@ -27,7 +27,7 @@ async def repeat(count: int, request) -> None:
 
 
 @pytest.mark.integration
-async def test_startup_failover_and_idle_time_open_no_namespace():
+async def test_namespaces_are_not_loaded_at_startup_at_failover_or_while_idle():
     async with running_node() as node:
         await repeat(MANY, lambda number: node.request("update", f"sys/namespaces/n{number}"))
         await node.core.seal_manager.seal()
@@ -62,7 +62,7 @@ async def test_lease_expiry_after_a_failover_does_not_wait_for_the_backlog_of_an
 
 
 @pytest.mark.integration
-async def test_idle_namespace_has_no_due_work_with_any_periodic_engine(node):
+async def test_unused_mounts_with_periodic_hooks_schedule_no_work_for_their_namespace(node):
     for kind in ("kv-v2", "transit", "pki", "database"):
         await node.request("update", f"b/sys/mounts/{kind}", type=kind)
     for kind in ("approle", "aws", "cert", "jwt"):
@@ -72,7 +72,7 @@ async def test_idle_namespace_has_no_due_work_with_any_periodic_engine(node):
 
 
 @pytest.mark.integration
-async def test_periodic_work_opens_a_closed_namespace_when_it_is_due(node):
+async def test_unloaded_namespace_is_loaded_when_its_periodic_work_is_due(node):
     await node.request("update", "b/sys/mounts/transit", type="transit")
     await node.request("update", "b/transit/keys/k", auto_rotate_period="24h")
     await node.request("update", "b/sys/auth/approle", type="approle")

@@ -78,7 +78,7 @@ async def test_locking_or_deleting_a_namespace_terminates_its_watches(node):
     assert (await deleted)["refused"] == {"kv/x": DENIED}
 
 
-async def test_one_watch_opens_a_limited_number_of_namespaces(node):
+async def test_watch_loads_a_limited_number_of_namespaces(node):
     names = [f"n{number}" for number in range(NAMESPACES_MAX + 1)]
     await create_namespaces(node, *names)
     before = node.core.namespaces.opened_count

@@ -203,7 +203,7 @@ async def test_invalid_reply_or_hanging_handler_fails_only_its_own_request(node,
     assert (await node.request("read", "fake/describe")).data["pid"] == pid
 
 
-async def test_request_that_crashes_the_plugin_is_not_repeated(node):
+async def test_request_that_crashes_the_plugin_is_not_retried(node):
     request = Request(Operation.READ, "fake/exit", token="root")
     with pytest.raises(PluginFailed, match="the connection was lost"):
         await node.core.dispatcher.handle(request)
@@ -233,7 +233,9 @@ async def test_failed_call_does_not_hang_if_the_health_check_is_cancelled_before
             await node.core.dispatcher.handle(Request(Operation.READ, "fake/describe", token="root"))
 
 
-async def test_plugin_of_a_former_term_or_a_disabled_mount_cannot_write_to_storage(node, monkeypatch):
+async def test_plugin_cannot_write_to_storage_after_a_leadership_change_or_once_its_mount_is_disabled(
+    node, monkeypatch
+):
     await node.request("read", "fake/describe")
     components = node.core.components
     engine = components.router.find("fake/").engine

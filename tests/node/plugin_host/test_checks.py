@@ -142,12 +142,12 @@ def test_malformed_openapi_document_yields_no_paths(document):
 
 
 @pytest.mark.parametrize("url", ["/../sys/seal", "/a/%2E%2e/b", "/..\\sys"])
-def test_openapi_path_cannot_lead_out_of_its_mount(url):
+def test_openapi_path_cannot_escape_its_mount(url):
     items, _ = parse_document(json.dumps({"paths": {url: {"post": {}}, "/a/{name}": {"post": {}}}}).encode())
     assert list(items) == ["/a/{name}"]
 
 
-def test_plugin_reads_other_than_records_and_lists_are_marked_as_having_side_effects():
+def test_plugin_read_is_marked_as_having_side_effects_unless_it_is_a_list_or_its_path_supports_delete():
     listing = {"get": {"parameters": [{"name": "list"}]}}
     items = {"/creds/{n}": {"get": {}, "post": {}}, "/roles/{n}": {"get": {}, "delete": {}}, "/roles/": listing}
     parsed, _ = parse_document(json.dumps({"paths": items}).encode())

@@ -152,7 +152,7 @@ def test_cached_acl_reflects_a_changed_policy_once_the_generation_advances(names
         assert cache.get_acl(names).capabilities("b") == capabilities
 
 
-def test_deny_policy_that_is_created_later_applies_although_its_set_was_revalidated_for_another_token():
+def test_newly_created_deny_policy_applies_even_if_the_cached_acl_was_revalidated_for_another_token():
     texts = {"a": build_policy("a", 1)}
     cache = create_cache(texts, texts.__len__)
     assert cache.get_acl(("a", "later")).capabilities("a") == ["read"]

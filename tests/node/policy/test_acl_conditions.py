@@ -52,6 +52,6 @@ def test_control_group_without_a_trailing_slash_applies_to_a_list():
     assert decide("kv/x/", "list", a=build_rule("kv/x", ""), b=build_rule("kv/x/")) == "approve"
 
 
-def test_controlled_rule_with_an_unsafe_template_value_denies():
+def test_control_group_rule_with_an_unsafe_template_value_denies():
     text = build_rule("kv/{{identity.entity.name}}", "") + build_rule("kv/*")
     assert decide("kv/x+", entity_name="x+", a=text) == "deny"

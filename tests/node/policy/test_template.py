@@ -57,7 +57,7 @@ def test_selector_renders_its_value_or_fails(selector, value):
 
 @pytest.mark.integration
 @given(st.text(max_size=12))
-def test_templated_name_never_widens_a_policy_path(name):
+def test_entity_name_cannot_inject_wildcards_or_slashes_into_a_templated_path(name):
     filled = render_template("kv/{{identity.entity.name}}/*", IdentityContext("e", name), PATH_METACHARACTERS)
     if filled is not None:
         assert filled == f"kv/{name}/*"

@@ -23,7 +23,7 @@ def compile_texts(*texts, now=0.0):
 
 @pytest.mark.parametrize("restriction", RESTRICTIONS)
 @pytest.mark.parametrize("other", ["unrelated", "kv/x", "kv/*", "+/x"])
-def test_restricted_path_is_denied_despite_an_equal_or_broader_rule(restriction, other):
+def test_path_with_an_unenforced_restriction_is_denied_despite_an_equal_or_broader_rule(restriction, other):
     texts = [build_rule("kv/x", restriction), build_rule(other)]
     assert compile_texts(*texts).capabilities("kv/x") == ["deny"]
     assert compile_texts(*reversed(texts)).capabilities("kv/x") == ["deny"]
@@ -34,7 +34,7 @@ def test_more_specific_rule_overrides_a_rule_with_an_unenforced_restriction():
     assert (acl.capabilities("kv/x"), acl.capabilities("kv/y")) == (["read"], ["deny"])
 
 
-def test_restricted_rule_stops_denying_when_it_expires():
+def test_rule_with_an_unenforced_restriction_stops_denying_when_it_expires():
     texts = [build_rule("kv/x", RESTRICTIONS[2] + '\n expiration = "100"'), build_rule("kv/*")]
     assert [compile_texts(*texts, now=now).capabilities("kv/x") for now in (99, 100)] == [["deny"], ["read"]]
 

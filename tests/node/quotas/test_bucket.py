@@ -56,7 +56,7 @@ def test_window_never_allows_more_than_the_rate(gaps, rate):
 
 
 @pytest.mark.parametrize("names", ["ab", "ba"])
-def test_of_two_quotas_on_one_path_the_first_by_name_applies(names):
+def test_quota_whose_name_sorts_first_applies_if_two_have_the_same_path(names):
     rules = {name: RateLimit(name=name, rate=1.0, path="secret/a*") for name in names}
     limits = RateLimits(rules.values())
     for name in "ab":

@@ -81,7 +81,7 @@ async def test_quota_written_without_a_change_record_is_still_loaded(stores, sto
     assert sorted(reader.list_names()) == ["first", "last", "raw"]
 
 
-async def test_recorded_changes_are_not_trusted_after_a_restore(stores, store):
+async def test_all_quotas_are_reloaded_after_a_snapshot_restore(stores, store):
     writer, reader = stores
     await load_first_rule(writer, reader)
     view = store.barrier.view("sys/quota/rate-limit/")
@@ -90,7 +90,7 @@ async def test_recorded_changes_are_not_trusted_after_a_restore(stores, store):
     assert list(reader.list_names()) == ["raw"]
 
 
-async def test_changes_are_not_recorded_while_an_older_node_may_change_rules(stores, store, monkeypatch):
+async def test_no_change_record_is_written_while_an_older_node_may_write_quotas(stores, store, monkeypatch):
     monkeypatch.setattr(store.barrier, "is_format_readable", lambda number: number < 4)
     await load_first_rule(*stores)
     assert store.barrier.view("sys/quota/").list_page() == ["rate-limit/"]

@@ -57,7 +57,7 @@ async def test_seal_unreachable_time_is_reported_only_with_auto_unseal():
     await core.stop()
 
 
-async def test_usage_count_while_sealed_keeps_the_previous_gauge_values():
+async def test_refreshing_usage_gauges_while_sealed_keeps_their_previous_values():
     async with running_node() as node:
         metrics = Metrics()
         usage = UsageCollector(node.core, metrics)

@@ -250,7 +250,7 @@ async def test_login_and_request_are_audited_without_the_headers(tmp_path):
     assert HEADERS[parameter] not in file.read_text()
 
 
-async def test_login_reaches_its_namespace_and_descendants_only(node):
+async def test_inline_login_is_valid_only_in_its_namespace_and_descendants(node):
     await create_namespaces(node, "a", "a/c", "b")
     await mount_jwt(node, "a/")
     in_a = {**HEADERS, "X-Vault-Namespace": "a"}
@@ -264,7 +264,7 @@ async def test_login_reaches_its_namespace_and_descendants_only(node):
             )
 
 
-async def test_login_cannot_leave_a_listeners_chroot(node):
+async def test_inline_login_cannot_escape_the_chroot_namespace_of_a_listener(node):
     await create_namespaces(node, "a")
     headers = {**HEADERS, "X-Strongroom-Chroot-Namespace": "a", "X-Vault-Inline-Auth-Namespace": "root"}
     with pytest.raises(BadRequest, match="must be the login path"):

@@ -74,7 +74,7 @@ def test_invalid_stanza_is_rejected(settings, message):
     assert "00" * 32 not in str(raised.value)
 
 
-async def test_blob_of_the_previous_key_unwraps_and_is_not_current():
+async def test_blob_wrapped_with_the_previous_key_unwraps_and_is_reported_as_outdated():
     old = create_seal({"current_key_id": "a", "current_key": "00" * 32})
     blob = await old.wrap(b"root key")
     new = create_seal(

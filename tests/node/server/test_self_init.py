@@ -86,7 +86,7 @@ async def call(node, operation, path, token="admin", **data):
 
 
 @pytest.mark.integration
-async def test_node_becomes_configured_and_audited_without_a_root_token(tmp_path):
+async def test_self_init_runs_and_audits_its_requests_and_leaves_no_root_token(tmp_path):
     (tmp_path / "number").write_text("42")
     stanzas = AUDIT.replace("FILE", f"{tmp_path}/audit.log") + ADMINISTRATOR
     stanzas += COMPUTED_VALUES.replace("NUMBER_FILE", f"{tmp_path}/number")
@@ -217,7 +217,7 @@ def format_token_source(source):
     ],
     ids=["variable", "shamir", "file", "type", "template", "cel"],
 )
-async def test_unusable_stanza_stops_the_start_before_anything_is_written(tmp_path, stanzas, seal, message):
+async def test_invalid_initialize_stanza_aborts_startup_before_anything_is_written(tmp_path, stanzas, seal, message):
     path, environ = write_config(tmp_path, stanzas, seal=seal), {"WORD": "secret"}
     with pytest.raises(ConfigInvalid, match=f"server.hcl:{message}") as failure:
         async with running_node(path, environ):

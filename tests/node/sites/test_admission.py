@@ -35,7 +35,7 @@ pytestmark = pytest.mark.integration
 OPERATION_ATTEMPT = "sys/replication/dr/secondary/generate-operation-token/attempt"
 
 
-async def test_without_serve_reads_a_secondary_serves_only_its_own_paths(pair):
+async def test_without_serve_reads_a_secondary_serves_only_site_local_paths(pair):
     await pair.link(serve_reads=False)
     for operation, path in (("read", "kv/config"), ("update", "kv/data/a"), ("read", "sys/generate-root/attempt")):
         assert str(await pair.west.expect_error(operation, path)) == "path disabled in replication DR secondary mode"
@@ -204,7 +204,7 @@ async def test_reads_on_a_secondary_are_counted_by_the_primary(pair):
     await pair.converge(east, west)
 
 
-async def test_no_declared_path_changes_a_shared_record_or_calls_an_external_system(pair, monkeypatch):
+async def test_no_route_on_a_secondary_changes_a_replicated_record_or_calls_an_external_system(pair, monkeypatch):
     east, west = pair.east, pair.west
     await east.request("update", "sys/remount", body={"from": "kv", "to": "secret"})
     await mount_everything(east)
@@ -335,7 +335,7 @@ async def test_login_is_redirected_even_if_its_path_declares_that_any_node_can_h
     assert isinstance(error, RedirectToActive)
 
 
-async def test_inline_authentication_is_redirected_like_a_login_but_never_from_the_sites_own_paths(pair):
+async def test_secondary_redirects_inline_auth_requests_but_rejects_them_on_site_local_paths(pair):
     await pair.link()
     headers = build_inline_headers("auth/jwt/login")
     with pytest.raises(RedirectToActive):

@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import ClusterOnHold
 pytestmark = pytest.mark.integration
 
 
-async def test_promoted_secondary_is_on_hold_until_it_is_activated(pair):
+async def test_promoted_secondary_stays_in_the_takeover_hold_until_it_is_activated(pair):
     await pair.east.request("update", "sys/mounts/db", type="accounts")
     await start_hold(pair.east)
     await pair.link()

@@ -112,7 +112,7 @@ async def test_full_copy_continues_only_with_its_id_and_offset(peer, monkeypatch
 
 
 @pytest.mark.parametrize("is_id_reused", [False, True])
-async def test_pull_in_flight_during_a_revocation_does_not_get_the_next_key(pair, peer, monkeypatch, is_id_reused):
+async def test_pull_in_flight_is_rejected_when_its_secondary_is_revoked(pair, peer, monkeypatch, is_id_reused):
     await peer.send(peer.activation)
     position, history = await peer.copy_position(), pair.east.store.history
 

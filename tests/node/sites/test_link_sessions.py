@@ -221,7 +221,7 @@ async def test_demotion_fencing_and_sealing_end_the_session(pair, peer, event):
         await peer.send(Announce(), session)
 
 
-async def test_session_that_a_pull_in_flight_starts_does_not_survive_a_demotion(pair, peer, monkeypatch):
+async def test_session_is_invalid_if_the_primary_is_demoted_during_the_pull_that_starts_it(pair, peer, monkeypatch):
     async def demote(*_arguments):
         await pair.east.dr("primary/demote")
 

@@ -117,7 +117,7 @@ async def test_loss_report_equals_the_lost_writes_and_the_old_primary_can_fail_b
     await pair.converge(east, west)
 
 
-async def test_lost_revocations_take_effect_and_no_external_account_is_orphaned(pair):
+async def test_revocations_lost_in_a_failover_are_reapplied_and_no_external_account_is_orphaned(pair):
     east, west = pair.east, pair.west
     await east.request("update", "sys/policies/acl/p", policy=RULES)
     await east.request("update", "sys/mounts/accounts", type="accounts")
@@ -187,7 +187,7 @@ async def test_an_old_primary_that_restarts_connected_to_the_new_one_acknowledge
     assert east.read_records() == before
 
 
-async def test_of_two_sites_that_were_both_promoted_exactly_one_is_fenced(pair):
+async def test_exactly_one_site_is_fenced_if_both_were_promoted(pair):
     await pair.link()
     await pair.partition()
     await pair.east.dr("primary/demote")
@@ -225,7 +225,7 @@ async def test_lease_lost_in_a_failover_with_its_mount_or_namespace_is_reported_
     assert {event["account"] for event in events if "account" in event} == pair.accounts.existing
 
 
-async def test_lost_lease_is_revoked_although_the_reservation_of_its_name_was_lost(pair):
+async def test_lease_lost_in_a_failover_is_revoked_even_if_its_username_reservation_was_lost_too(pair):
     east, west = pair.east, pair.west
     existing = set()
 

@@ -182,7 +182,7 @@ async def test_secondary_neither_serves_reads_nor_is_promoted_before_its_initial
         assert await west.read("sys/key-status"), "its own tokens are still valid"
 
 
-async def test_full_copy_is_not_installed_if_the_primary_was_changed_during_its_download(pair):
+async def test_full_copy_is_not_installed_if_update_primary_is_called_during_its_download(pair):
     east, west = pair.east, pair.west
     await east.dr("primary/enable")
     with west.hold_responses(CopyRequest) as held:
@@ -236,7 +236,7 @@ async def test_demoted_primary_with_unshipped_writes_is_fenced_instead_of_follow
     assert east.phase == "fenced"
 
 
-async def test_secondary_saves_its_state_and_takes_a_new_full_copy_when_it_follows_a_promoted_sibling(pair):
+async def test_secondary_saves_a_snapshot_and_takes_a_new_full_copy_when_it_follows_another_promoted_secondary(pair):
     east, west = pair.east, pair.west
     await pair.link()
     north = await pair.add_site("north")

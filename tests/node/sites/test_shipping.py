@@ -82,7 +82,7 @@ async def test_a_restore_on_the_primary_keeps_the_link_and_causes_a_full_copy(pa
     assert "path disabled" in str(await west.expect_error("update", "sys/storage/raft/snapshot", upload=Body(snapshot)))
 
 
-async def test_a_cluster_that_restores_a_sites_snapshot_does_not_get_its_links(pair):
+async def test_snapshot_restore_on_another_cluster_omits_the_replication_links(pair):
     await pair.link()
     north = await pair.add_site("north")
     await north.request("update", "sys/storage/raft/snapshot-force", upload=Body(await save_snapshot(pair.east)))

@@ -125,7 +125,7 @@ async def test_message_in_flight_of_a_revoked_secondary_cannot_fence_the_primary
         (replace(PENDING, secret_expire_time=NOW), "has expired"),
     ],
 )
-async def test_activation_in_flight_is_checked_against_the_latest_link(link, message):
+async def test_activation_is_rejected_if_its_replication_link_changed_concurrently(link, message):
     server = LinkServer(create_site(Phase.RUNNING, link), None)
     with pytest.raises(BadRequest, match=message):
         await server._activate(PENDING, b"peer", Activate(b"secret"), build_view())
@@ -164,7 +164,9 @@ def test_reads_are_served_only_while_following_and_below_max_staleness(phase, la
 
 @pytest.mark.parametrize("is_starting", [False, True])
 @pytest.mark.parametrize("knows_later_timeline", [False, True])
-def test_primary_is_restricted_while_it_starts_or_knows_of_a_later_timeline(is_starting, knows_later_timeline):
+def test_primary_restricts_requests_during_startup_or_once_it_learns_of_a_later_timeline(
+    is_starting, knows_later_timeline
+):
     gate = create_gate(create_site(Phase.RUNNING), knows_later_timeline=knows_later_timeline)
     gate.set_starting(is_starting=is_starting)
     assert gate.is_restricted == (is_starting or knows_later_timeline)
@@ -232,7 +234,7 @@ async def test_staleness_is_measured_from_when_the_pull_was_sent(monkeypatch):
     [({"phase": Phase.RUNNING}, 0), ({"links": {"west": replace(LINK, peer_keys=b"new")}}, 0), ({}, 7)],
     ids=["promoted", "other primary", "other position"],
 )
-async def test_shipment_and_its_keyring_are_discarded_if_the_site_changed_during_the_pull(fields, index):
+async def test_shipment_and_its_keyring_are_discarded_if_the_replication_state_changed_during_the_pull(fields, index):
     site = create_site(Phase.STREAMING)
     site.adopt_keyring = lambda _keyring: pytest.fail("the keyring was adopted")
 

@@ -186,7 +186,7 @@ async def test_sync_waits_until_all_nodes_are_upgraded(node, monkeypatch):
         await node.request("update", f"{BASE}/aws-sm/x", **KEYS)
 
 
-async def test_namespace_syncs_with_its_own_credentials_and_then_has_no_due_work(sync, node, store):
+async def test_namespace_syncs_with_its_own_credentials_and_leaves_no_background_work_scheduled(sync, node, store):
     (namespace_id,) = await create_namespaces(node, "team")
     tenant = await replace(sync, prefix="team/").create()
     await tenant.write("app", n=1)

@@ -13,7 +13,7 @@ from support.servers.server import BINARY, running_dev
 pytestmark = pytest.mark.integration
 
 
-def test_manual_example_runs_as_printed(tmp_path):
+def test_documented_example_runs_unchanged(tmp_path):
     with running_stores_for_servers(["azure-kv"]) as (environment, stores), running_dev(environment) as server:
         store = stores["azure-kv"]
         variables = {name.upper(): value for name, value in store.settings.items()}
@@ -25,7 +25,7 @@ def test_manual_example_runs_as_printed(tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["azure-kv"])
-async def test_azures_client_reads_our_secret_and_sends_the_same_requests(synced, store):
+async def test_azure_sdk_reads_a_synced_secret_and_sends_the_same_requests_as_our_client(synced, store):
     from azure.core.exceptions import ResourceExistsError
     from azure.identity import ClientSecretCredential
     from azure.keyvault.secrets import SecretClient

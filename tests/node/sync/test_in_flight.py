@@ -99,7 +99,7 @@ async def test_secret_is_not_associated_if_its_mount_is_disabled_meanwhile(sync,
     assert await sync.read_entries() == []
 
 
-async def test_missing_data_is_an_error_and_does_not_delete_the_remote_secret(synced, node, store):
+async def test_missing_kv_version_data_is_an_error_and_does_not_delete_the_remote_secret(synced, node, store):
     view = node.core.components.router.find("kv/").engine.view
     with view.transaction() as tx:
         for key in view.walk(VERSIONS):

@@ -6,7 +6,7 @@ PATH = "sys/policies/password/a"
 POLICY = 'length = 20\nrule "charset" {\n  charset = "abc"\n}\n'
 
 
-async def test_entropy_source_is_read_back_until_a_write_omits_it():
+async def test_password_policy_stores_entropy_source_and_a_write_without_it_clears_it():
     async with running_node() as node:
         assert await node.request("update", PATH, policy=POLICY, entropy_source="platform") is None
         response = await node.request("update", PATH, policy=POLICY, entropy_source="seal")

@@ -20,7 +20,7 @@ async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(
 
 
 @pytest.mark.integration
-async def test_converted_cluster_is_on_hold_and_returns_the_report_of_the_command(tmp_path):
+async def test_converted_cluster_is_on_hold_and_serves_the_takeover_report(tmp_path):
     storage = SourceStorage()
     storage.mount("scheduler/", "alicloud")
     async with taken_over(storage, tmp_path, hold=True) as node:

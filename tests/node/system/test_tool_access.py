@@ -238,7 +238,7 @@ def is_secret_denied(rules, path):
     return any(rules.get(oracle_deciding_pattern(rules.items(), *check)) == {"deny"} for check in checks)
 
 
-async def test_audit_search_returns_exactly_the_entries_without_a_deny(tmp_path):
+async def test_audit_search_returns_exactly_the_entries_whose_path_is_not_denied(tmp_path):
     async with run_audited_node(tmp_path) as node:
         case = Case(node, await node.token("generated"))
         await create_namespaces(node, "n")
@@ -264,7 +264,7 @@ async def test_audit_search_returns_exactly_the_entries_without_a_deny(tmp_path)
         assert hidden_count > 30
 
 
-async def test_lease_owners_endpoint_shows_and_revokes_only_what_the_token_may_with_ordinary_requests(case):
+async def test_lease_owners_endpoint_shows_and_revokes_only_leases_that_the_token_can_list_or_revoke_directly(case):
     node, counts = case.node, Counter()
     await node.request("update", "sys/mounts/ssh", type="ssh")
     await node.request("update", "ssh/roles/r", key_type="otp", default_user="u", cidr_list="10.0.0.0/8")

@@ -109,7 +109,7 @@ def test_omit_file_may_be_pasted_from_the_report_on_windows(command, storage, tm
     assert (code, err.endswith("-omit:\n  unknown/c\n"), '"unknown/c " does not match' in err) == (1, True, True)
 
 
-def test_unreadable_source_file_is_rejected_or_needs_consent(command, storage, tmp_path):
+def test_malformed_source_file_is_rejected_and_an_empty_one_needs_the_omit_flag(command, storage, tmp_path):
     old = write_files(storage, tmp_path / "files")
     (tmp_path / "files/_empty").touch()
     assert command("-yes", old=old)[2].endswith("be accepted with -omit:\n  empty\n")
@@ -128,7 +128,7 @@ def test_shares_of_a_legacy_root_key_unseal_the_converted_storage(command, stora
     asyncio.run(assert_unseals(storage, tmp_path))
 
 
-def test_recovery_keys_become_unseal_keys_without_a_seal(command, storage, tmp_path):
+def test_recovery_keys_become_unseal_keys_if_the_target_has_no_auto_unseal(command, storage, tmp_path):
     key = os.urandom(32)
     storage.use_seal(
         "static", lambda plain: encode_protobuf({1: (data := encrypt(key, plain))[12:], 2: data[:12], 5: {3: "k"}})

@@ -65,7 +65,7 @@ def test_counter_reports_the_increase_of_its_last_interval():
     assert counter.interval.count == 0
 
 
-def test_series_read_from_a_source_match_directly_recorded_ones():
+def test_watched_summary_and_counter_report_the_same_values_as_directly_recorded_ones():
     ring, summary = ObservationRing(), Summary()
     watched = WatchedSummary(ring, 1000.0)
     number = [0.0]

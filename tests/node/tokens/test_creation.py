@@ -119,7 +119,7 @@ def test_root_token_expires_only_with_a_ttl_and_cannot_create_a_non_expiring_chi
     assert draft_entry(parent=bound, is_sudo=True).bound_cidrs == ()
 
 
-def test_parent_token_that_is_missing_batch_or_use_limited_is_rejected():
+def test_child_creation_is_rejected_if_the_parent_is_a_batch_token_use_limited_or_missing():
     assert require_parent(PARENT) is PARENT
     for parent, message in (
         (None, "no parent found"),

@@ -75,7 +75,7 @@ async def test_token_chain_deeper_than_the_recursion_limit_is_revoked(harness, m
 
 
 @pytest.mark.parametrize("method", ["revoke", "revoke_orphan"])
-async def test_interrupted_revocation_is_resumed_by_the_next_node(harness, monkeypatch, method):
+async def test_interrupted_revocation_is_resumed_by_the_next_active_node(harness, monkeypatch, method):
     monkeypatch.setattr(revocation, "TRANSACTION_COST_MAX", 4)
     tokens = await create_tree(harness, [None] + [0] * 10)
     commits = 0

@@ -101,7 +101,7 @@ def test_the_counters_match_the_audit_log(cluster, count):
     assert count_audited().total() == count
 
 
-def test_kill_loses_only_unflushed_counts_and_a_clean_shutdown_loses_none(tmp_path):
+def test_killed_node_loses_only_unflushed_usage_counts_and_a_clean_shutdown_loses_none(tmp_path):
     with running_cluster(tmp_path, extra="workers = 0\n") as cluster:
         set_up(cluster)
         token, killed = create_role_token(cluster, "web"), cluster.leader()

@@ -82,7 +82,7 @@ async def test_deleting_a_namespace_leaves_none_of_its_counters_or_names(node):
     assert "of-a" not in repr((await node.core.components.usage.counters.load(0, iter)).totals)
 
 
-async def test_counting_opens_no_idle_namespace_and_schedules_no_work_in_a_busy_one(node):
+async def test_usage_tracking_opens_no_idle_namespace_and_schedules_no_work_in_a_busy_one(node):
     await pass_time(node, 0)
     await run_due_work(node, DAY)
     idle, due = list_keys(node, f"ns/{node.ids[1]}/"), list_keys(node, "namespaces/due/")

@@ -84,7 +84,9 @@ async def test_nothing_is_counted_or_stored_if_tracking_is_disabled():
 
 
 @pytest.mark.parametrize(("error", "expected"), [(LogBusy, 1), (CommitUnknown, 0)])
-async def test_failed_counter_flush_is_retried_only_if_it_was_rejected(node, monkeypatch, error, expected):
+async def test_failed_counter_flush_is_retried_only_if_the_write_certainly_did_not_commit(
+    node, monkeypatch, error, expected
+):
     async def fail(_self, _counters):
         raise error("no")
 

@@ -196,7 +196,7 @@ async def test_a_large_body_and_a_long_path_are_rejected(node):
     assert (await watch(node, **{path: 0}))["refused"] == {path: "cannot be watched"}
 
 
-async def test_paths_of_all_watches_share_one_limit(node, monkeypatch):
+async def test_path_character_limit_applies_to_the_total_of_all_watches(node, monkeypatch):
     monkeypatch.setattr(registry, "PATH_CHARACTERS_MAX", len("secret/data/none"))
     task = await start_watch(node, secret__data__none=0)
     with pytest.raises(TooManyRequests, match="size limit"):

@@ -27,7 +27,7 @@ async def test_update_keeps_the_omitted_settings_and_the_secret(hook):
     assert await find_signers(hook, secret) == [secret]
 
 
-async def test_previous_secret_signs_only_during_the_overlap(hook):
+async def test_previous_secret_also_signs_deliveries_until_the_rotation_overlap_expires(hook):
     assert await hook.create(secret=SECRET) is None
     rotate = f"{hook.path}/rotate-secret"
     assert isinstance(await hook.node.expect_error("update", rotate, secret=SECRET), BadRequest)

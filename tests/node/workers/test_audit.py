@@ -35,7 +35,7 @@ async def test_audit_batch_raises_record_lost_if_one_of_its_later_messages_is_no
         await AuditForwarder(send).record([("a", bytes(MESSAGE_BYTES)), ("b", b"{}")])
 
 
-async def test_record_is_not_acknowledged_by_the_message_that_was_already_in_flight() -> None:
+async def test_audit_record_queued_while_a_message_is_in_flight_is_not_acknowledged_by_that_message() -> None:
     later = []
 
     async def send(_message: bytes) -> None:

@@ -83,7 +83,7 @@ async def test_transaction_open_during_seal_writes_nothing(vault: Any) -> None:
     assert view.get("k") is None
 
 
-async def test_write_with_an_exhausted_key_term_is_rejected_before_the_log(vault: Any) -> None:
+async def test_write_with_an_exhausted_key_term_is_rejected_before_it_is_submitted_to_the_log(vault: Any) -> None:
     vault.barrier.keys.by_term[1].encryptions = 1 << 32
     before = vault.log.machine.applied_index
     with pytest.raises(KeyTermExhausted), vault.barrier.view("").transaction() as tx:

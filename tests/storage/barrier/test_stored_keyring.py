@@ -156,7 +156,9 @@ async def test_stolen_keys_decrypt_nothing_written_after_a_rekey(vault: Any, ord
     )
 
 
-async def test_successor_root_key_record_is_inaccessible_and_deleted_without_older_nodes(vault: Any) -> None:
+async def test_successor_root_key_record_is_inaccessible_and_is_deleted_by_a_rekey_once_no_older_node_remains(
+    vault: Any,
+) -> None:
     vault.has_older_nodes = True
     await vault.barrier.keyring.rekey(OTHER_ROOT)
     with pytest.raises(KeyInvalid):

@@ -132,7 +132,7 @@ def test_backup_groups_shares_by_pgp_fingerprint():
     assert group_by_fingerprint(["f", "g", "f"], [b"\x01", b"\x02", b"\x03"]) == {"f": ["01", "03"], "g": ["02"]}
 
 
-def test_share_is_a_duplicate_regardless_of_its_position_and_authentication():
+def test_duplicate_share_is_rejected_regardless_of_submission_order_and_authentication():
     generation = RootGeneration("n")
     for share, is_vouched in ((b"a", False), (b"b", True), (b"c", True)):
         generation.submit_share("n", share, 5, is_authenticated=is_vouched)

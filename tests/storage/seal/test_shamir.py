@@ -68,7 +68,7 @@ def test_shares_interoperate_with_pyshamir(secret, threshold, spare):
 
 
 @pytest.mark.parametrize("case", [case for case in VECTORS if case["shares"] > 1], ids=lambda case: str(case["shares"]))
-def test_shares_recorded_from_a_real_server_combine(case):
+def test_shares_recorded_from_a_real_server_reconstruct_the_key(case):
     shares = [bytes.fromhex(share) for share in case["keys"]]
     key = bytes.fromhex(case["key"])
     for subset in itertools.islice(itertools.combinations(shares, case["threshold"]), 12):

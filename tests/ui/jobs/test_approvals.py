@@ -7,7 +7,9 @@ from support.samples.ui import MARKED_SECRET
 from support.samples.ui_people import HOSTILE, create_control_group
 
 
-def test_approver_needs_three_clicks_from_home_and_the_requesters_page_continues(open_user, job_api):
+def test_request_is_approved_in_three_clicks_from_home_and_the_requesters_page_then_loads_the_secret(
+    open_user, job_api
+):
     group = create_control_group(job_api, '"read"')
     requester = open_user(group.requester)
     requester.click(group.mount)

@@ -10,7 +10,7 @@ def create_reader(api: API, *rules: tuple[str, str]) -> tuple[str, str]:
     return mount, api.create_token(policy)
 
 
-def test_token_with_only_a_segment_wildcard_reaches_its_secret_from_home(open_user, job_api):
+def test_token_with_only_a_plus_wildcard_rule_can_open_its_secret_from_the_home_page(open_user, job_api):
     mount, token = create_reader(job_api, ("data/+/shop/*", "read"))
     user = open_user(token)
     with user.clicking_at_most(2):

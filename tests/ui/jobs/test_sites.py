@@ -62,7 +62,7 @@ def switch_over(user, token):
     user.tab.expect_text("No write was lost")
 
 
-def test_operator_switches_over_and_back_without_losing_a_write(open_tab, tmp_path):
+def test_operator_switches_over_to_the_secondary_site_and_back_without_losing_a_write(open_tab, tmp_path):
     with running_ui_sites(tmp_path, 3) as sites:
         sites.link()
         api = API(sites.relays[sites.east].address, sites.token)

@@ -305,7 +305,7 @@ def test_term_and_vote_are_saved_on_a_full_disk(tmp_path: Path, monkeypatch: pyt
 
 
 @pytest.mark.parametrize("kind", ["link", "hard link", "open to all", "short"])
-def test_vote_is_not_written_to_a_reserve_file_that_is_a_link_or_world_writable(tmp_path: Path, kind: str) -> None:
+def test_vote_is_not_written_to_a_preallocated_file_that_is_a_link_or_world_writable(tmp_path: Path, kind: str) -> None:
     other = tmp_path / "other"
     other.write_bytes(bytes(4096))
     reserve = tmp_path / "ballot.new"

@@ -62,7 +62,7 @@ def test_follower_does_not_acknowledge_entries_if_its_term_changes_before_their_
     assert not list_acknowledged(paused)
 
 
-def test_commit_index_does_not_pass_the_entries_that_match_the_new_leader(paused):
+def test_follower_commit_index_does_not_exceed_the_last_entry_that_matches_the_new_leader(paused):
     follower, successor = paused.followers
     paused.send_entries(follower, 2)
     sync(follower)

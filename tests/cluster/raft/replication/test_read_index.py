@@ -64,7 +64,7 @@ def test_read_with_five_voters_contacts_two_followers() -> None:
     assert sorted(map(len, sent_rounds.values())) == [0, 0, 1, 1]
 
 
-def test_idle_heartbeats_prevent_an_election_without_waking_any_node(monkeypatch) -> None:
+def test_idle_heartbeats_prevent_an_election_without_scheduling_an_extra_raft_step(monkeypatch) -> None:
     woken: list[str] = []
     wake = SimNode.wake
 

@@ -144,7 +144,7 @@ def build_part(
     return wire.SnapshotPart(term, index, 2, offset, data, is_last, 7)
 
 
-def test_follower_acknowledges_only_stored_bytes(catchup_setup) -> None:
+def test_follower_acknowledges_only_the_snapshot_bytes_that_it_has_stored(catchup_setup) -> None:
     """A slow disk must slow down the leader, or unwritten parts would accumulate in memory."""
     node, machine, catchup = catchup_setup
     catchup.on_part("n2", build_part(0))
@@ -158,7 +158,7 @@ def test_follower_acknowledges_only_stored_bytes(catchup_setup) -> None:
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 200, 7)
 
 
-def test_installation_waits_for_the_journal_write(catchup_setup) -> None:
+def test_snapshot_installation_waits_for_the_journal_write_in_flight(catchup_setup) -> None:
     node, machine, catchup = catchup_setup
     catchup.on_part("n2", build_part(0, is_last=True))
     writer = machine.writers[0]

@@ -65,7 +65,7 @@ def test_json_of_the_kubernetes_injector_is_loaded(load):
     assert config.cache.persist.path == "/vault/agent-cache"
 
 
-def test_json_notations_of_the_manual_are_accepted(load):
+def test_documented_json_forms_of_method_and_sinks_are_accepted(load):
     sink = {"type": "file", "config": {"path": "a"}}
     method = [{"type": "token_file", "config": {"token_file_path": "t"}}]
     loaded = load(json.dumps({"auto_auth": {"method": method, "sinks": [{"sink": sink}, sink]}}), suffix="json")

@@ -115,7 +115,7 @@ async def test_renewable_lease_is_resumed_only_if_the_server_extends_it(pod, ren
     assert await pod.is_resumed(renewal) == is_resumed
 
 
-async def test_outage_does_not_replace_a_restored_lease(pod):
+async def test_restored_lease_is_kept_during_an_outage_and_resumed_afterwards(pod):
     await pod.fetch(build_lease("old", is_renewable=True))
     pod.restart()
     with pytest.raises(RequestRejected):

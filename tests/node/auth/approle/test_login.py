@@ -73,7 +73,7 @@ async def test_secret_id_expires_after_its_ttl(roles):
         await roles.login("web", secret_id)
 
 
-async def test_cidr_error_needs_a_valid_secret_id_and_consumes_no_use(roles):
+async def test_cidr_error_is_returned_only_for_a_valid_secret_id_and_consumes_no_use(roles):
     await roles.role(secret_id_bound_cidrs="10.0.0.0/8", secret_id_num_uses=1)
     secret_id = await roles.secret_id(cidr_list="10.1.0.0/16")
     with pytest.raises(CredentialsInvalid):
@@ -147,7 +147,7 @@ async def test_secret_id_is_denied_once_none_of_its_token_cidrs_is_within_those_
         await roles.login("web", secret_id, "10.2.0.1")
 
 
-async def test_cidrs_of_the_role_apply_to_a_secret_id_that_was_issued_before_them(roles):
+async def test_bound_cidrs_added_to_a_role_apply_to_existing_secret_ids(roles):
     await roles.role()
     secret_id = await roles.secret_id(cidr_list="10.1.0.0/16")
     await roles.role(secret_id_bound_cidrs="10.2.0.0/16")

@@ -172,7 +172,7 @@ async def test_ec2_role_rejects_login_and_renewal_of_an_iam_principal(mount, aws
         await ENGINE.renew_login(mount.engine, request)
 
 
-async def test_session_of_a_deleted_iam_role_does_not_get_the_path_of_its_successor(mount, aws):
+async def test_renewal_under_a_wildcard_arn_is_denied_after_the_iam_role_is_recreated(mount, aws):
     await write_role(mount, bound_iam_principal_arn=f"{ACCOUNT}:role/apps/*")
     internal = (await login(mount, aws.make_session("replaced", "one", "/apps/"))).internal
     predecessor = {**internal, "user_id": "AROAPREDECESSOR"}

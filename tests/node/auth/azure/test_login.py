@@ -80,7 +80,7 @@ async def test_an_invalid_token_is_rejected_with_its_cause(node, azure, vm, chan
 
 
 @pytest.mark.integration
-async def test_keys_are_cached_and_follow_a_rotation(node, azure, vm):
+async def test_signing_keys_are_cached_and_refetched_after_a_key_rotation(node, azure, vm):
     await write_role(node)
     old_token = azure.issue_token(vm, "https://management.azure.com")
     await log_in(node, old_token)

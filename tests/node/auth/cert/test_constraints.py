@@ -46,7 +46,7 @@ def test_constraint_patterns_match_only_the_expected_values(leaf, field, matchin
         assert not satisfies_constraints(Role(certificate="", **{field: (pattern,)}), leaf), pattern
 
 
-def test_any_pattern_suffices_but_all_required_extensions_must_match(leaf):
+def test_certificate_must_match_one_pattern_per_name_constraint_and_all_required_extensions(leaf):
     assert satisfies_constraints(Role(certificate="", allowed_common_names=("bob", "ann")), leaf)
     assert not satisfies_constraints(
         Role(certificate="", allowed_common_names=("ann",), allowed_dns_sans=("ann",)), leaf

@@ -129,7 +129,7 @@ async def test_login_fails_if_the_role_is_narrowed_during_verification(cert, ca,
         await cert.login(ca.issue("ann"))
 
 
-async def test_renewal_must_satisfy_the_role_of_the_login_and_no_other(cert, ca):
+async def test_renewal_is_checked_only_against_the_role_used_at_login(cert, ca):
     await cert.role("web", ca, token_policies="dev")
     ann = ca.issue("ann")
     login = await cert.login(ann)

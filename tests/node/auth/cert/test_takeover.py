@@ -12,7 +12,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
 
-async def test_crl_without_an_issuer_is_replaced_only_by_a_verified_newer_one_of_its_ca(cert, ca):
+async def test_crl_stored_without_an_issuer_is_replaced_only_by_a_newer_verified_crl_from_the_same_ca(cert, ca):
     other_ca = SampleCA("Other")
     await cert.role("web", ca)
     await cert.role("other", other_ca)

@@ -80,7 +80,7 @@ def test_name_constraints_of_an_intermediate_are_enforced(ca):
         verify_chain(narrow.issue(names=[x509.DNSName("a.other.example")]), ca)
 
 
-def test_pinned_leaf_is_trusted_only_exactly_and_until_it_expires(ca):
+def test_pinned_leaf_is_trusted_only_on_an_exact_match_and_until_it_expires(ca):
     pinned, renewed = ca.issue("ann"), ca.issue("ann")
     assert verify_chain(pinned, pinned) == (pinned.certificate,)
     with pytest.raises(CertificateUntrusted):

@@ -69,7 +69,9 @@ async def test_invalid_discovery_document_is_rejected(oidc_mount, provider, docu
 
 
 @pytest.mark.integration
-async def test_jwks_pairs_trust_each_key_set_and_survive_the_loss_of_one(jwt_mount, provider):
+async def test_login_accepts_keys_from_each_jwks_pair_and_works_while_another_jwks_url_is_unreachable(
+    jwt_mount, provider
+):
     with running_provider() as other:
         pairs = [{"jwks_url": f"{item.address}/jwks", "jwks_ca_pem": item.certificate} for item in (other, provider)]
         await jwt_mount.request("update", "config", {"jwks_pairs": pairs})

@@ -44,7 +44,7 @@ async def test_groups_claim_in_the_token_causes_no_graph_request(oidc_mount, pro
 
 
 @pytest.mark.parametrize("endpoint", [LEGACY_ENDPOINT, "https://graph.microsoft.com/v1.0/users/ann/getMemberObjects"])
-async def test_groups_overage_is_resolved_before_claims_are_bound(oidc_mount, provider, endpoint):
+async def test_groups_overage_is_resolved_before_bound_claims_are_checked(oidc_mount, provider, endpoint):
     await configure(oidc_mount, provider)
     await oidc_mount.request("update", "role/people", {"bound_claims": {"groups": "group-249"}})
     provider.user = {"sub": "ann", "email": "ann@example.org", **build_overage_claims(endpoint)}

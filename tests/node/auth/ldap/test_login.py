@@ -158,7 +158,7 @@ async def test_broken_bind_account_does_not_count_as_a_failed_login(ldap):
         await ldap.login("ann")
 
 
-async def test_cidr_denial_requires_the_correct_password(ldap):
+async def test_bound_cidrs_are_checked_only_after_the_password_is_verified(ldap):
     await ldap.configure(token_bound_cidrs="10.0.0.0/8")
     with pytest.raises(CredentialsInvalid):
         await ldap.login("ann", "wrong", address="127.0.0.1")
@@ -201,7 +201,7 @@ async def test_lockout_alias_is_derived_from_valid_usernames_only():
         assert alias(invalid_name) == "", "invalid names must not fill the lockout counters"
 
 
-async def test_a_negative_page_size_disables_paging_and_reads_back(ldap):
+async def test_negative_max_page_size_is_stored_and_disables_paging(ldap):
     await ldap.configure(max_page_size=-1)
     assert (await ldap.body("read", "config"))["max_page_size"] == -1
     assert (await ldap.login("ann")).login.groups == ["dev", "ops"]

@@ -135,7 +135,7 @@ async def test_user_entry_does_not_count_as_its_own_group():
         ("ann@example.org", "ann", True),  # matched by another attribute
     ],
 )
-async def test_login_requires_the_stored_spelling_of_the_name(typed, stored, is_accepted):
+async def test_login_rejects_a_username_that_matches_only_after_unicode_case_folding(typed, stored, is_accepted):
     """Directories equate some names (RFC 4518) that would each get their own lockout counter and entity here."""
     user = Entry("uid=x,dc=a", {"cn": [stored.encode()]})
     settings = Settings(userdn="dc=a", username_as_alias=True, binddn="cn=v", bindpass="right")

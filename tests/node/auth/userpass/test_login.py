@@ -85,7 +85,7 @@ async def test_every_password_character_is_significant(users, password):
             await users.request("update", "login/ann", {"password": wrong})
 
 
-async def test_cidr_denial_requires_the_correct_password(users):
+async def test_bound_cidrs_are_checked_only_after_the_password_is_verified(users):
     fields = {"password": "p", "token_bound_cidrs": ["10.0.0.0/8", "192.0.2.1", "2001:db8::/32"]}
     await users.request("update", "users/far", fields)
     for address in ("127.0.0.1", "", "@unix", "11.0.0.1", "::1"):
@@ -141,7 +141,9 @@ async def test_login_fails_if_the_user_is_deleted_during_the_rehash(users, monke
 
 @pytest.mark.integration
 @pytest.mark.parametrize("cost", [4, 5, 7])
-async def test_imported_hash_is_padded_to_the_standard_cost_and_rehashed(users, monkeypatch, cost):
+async def test_checking_an_imported_hash_takes_at_least_the_standard_bcrypt_cost_and_a_login_rehashes_it(
+    users, monkeypatch, cost
+):
     """Timing must not reveal which users exist. A costlier hash reveals it only until the first successful login."""
     monkeypatch.setattr(passwords, "COST", 6)
     password_hash = bcrypt.hashpw(b"right", bcrypt.gensalt(cost)).decode()

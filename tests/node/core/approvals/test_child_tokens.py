@@ -59,7 +59,9 @@ async def test_new_token_without_the_control_group_policy_may_not_create_tokens(
     assert await team.send("alice", "update", "auth/token/create", policies=["issuer", "gated"])
 
 
-async def test_new_token_cannot_drop_the_policy_and_keep_the_access_of_its_groups_in_a_namespace(team, tenant):
+async def test_child_token_cannot_drop_the_control_group_policy_if_a_group_in_a_child_namespace_grants_access(
+    team, tenant
+):
     await team.policy("gated", team.build_rule("a/kv/data/prod/*"))
     await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
     await tenant.policy("open", READ_ALL)

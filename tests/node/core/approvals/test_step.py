@@ -45,7 +45,7 @@ async def test_one_of_many_concurrent_unwraps_runs_the_write(team):
     assert await team.read_version() == 2
 
 
-async def test_unwrap_returns_the_status_of_the_request_and_uses_up_the_approval(team):
+async def test_unwrap_returns_the_http_status_of_the_approved_request_and_consumes_the_approval(team):
     deletion, missing, deleted = [
         await team.defer("alice", operation, f"kv/data/prod/{name}")
         for operation, name in (("delete", "db"), ("read", "none"), ("read", "db"))
@@ -124,7 +124,7 @@ async def test_pending_token_can_be_looked_up_but_not_rewrapped_or_used_to_read_
     assert await team.unwrap(pending)
 
 
-async def test_store_does_not_reveal_the_requesters_token(team):
+async def test_stored_pending_request_does_not_contain_the_requesters_token(team):
     await team.defer()
     cubbyholes = team.node.core.components.scope.view("cubbyhole/")
     records = [cubbyholes.get(key) for key in cubbyholes.walk()]
@@ -258,7 +258,7 @@ async def test_invalid_request_is_rejected_instead_of_stored_for_approval(team):
 
 
 @pytest.mark.parametrize("wrap", [0.0, 60.0])
-async def test_request_with_the_report_header_neither_runs_nor_waits_for_approval(team, wrap):
+async def test_request_with_the_approval_header_set_to_report_is_neither_executed_nor_stored_as_pending(team, wrap):
     headers = {"X-Strongroom-Approval": "report"}
     for call, data in [(("alice",), {}), (WRITE, {"data": {"password": "new"}})]:
         response = await team.send(*call, headers=headers, wrap=wrap, **data)
@@ -279,7 +279,7 @@ async def test_approval_does_not_replace_sudo_and_cannot_be_used_for_sys_seal(te
         await team.send("alice", "update", "sys/seal")
 
 
-async def test_control_groups_are_rejected_while_a_node_would_ignore_them(team, monkeypatch):
+async def test_control_groups_are_rejected_until_all_nodes_support_their_storage_format(team, monkeypatch):
     monkeypatch.setattr(team.node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     with pytest.raises(BadRequest, match="storage format 4"):
         await team.policy("other", team.build_rule())

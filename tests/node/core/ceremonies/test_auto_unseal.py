@@ -183,7 +183,7 @@ async def test_wrong_key_or_seal_type_fails_the_start(sealed, unsealed):
     await other_kind.seal_manager.stop()
 
 
-async def test_root_key_of_another_keyring_fails_the_start(sealed, kms):
+async def test_startup_fails_if_the_stored_root_key_cannot_decrypt_the_keyring(sealed, kms):
     foreign = CeremonyHarness(seal=kms.seal())
     await foreign.store.start()
     await foreign.request("PUT", "init", {})

@@ -106,7 +106,7 @@ async def test_unauthenticated_cancel_does_not_cancel_a_concurrently_started_cer
 )
 @pytest.mark.parametrize("first_has_token", [False, True])
 @pytest.mark.parametrize("second_has_token", [False, True])
-async def test_only_an_unauthenticated_ceremony_is_replaced_and_only_by_an_authenticated_one(
+async def test_ceremony_in_progress_is_replaced_only_if_it_is_unauthenticated_and_the_new_request_has_a_token(
     unsealed, path, body, first_has_token, second_has_token
 ):
     """Both requests are submitted before either one runs, so the check under the lock decides."""

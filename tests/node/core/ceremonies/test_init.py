@@ -175,7 +175,7 @@ async def test_pgp_keys_encrypt_the_recovery_shares_with_auto_unseal(static_harn
     await static_harness.seal_manager.key_store.check_recovery_key(bytes.fromhex(share))
 
 
-async def test_failed_init_without_recovery_keys_advises_starting_over(static_harness):
+async def test_failed_init_without_recovery_keys_advises_emptying_the_storage_and_initializing_again(static_harness):
     static_harness.fail_next = RuntimeError("disk full")
     response = await static_harness.request("PUT", "init", {})
     assert "empty the storage, and initialize again" in response["warnings"][0]

@@ -23,6 +23,6 @@ async def test_wrapped_root_key_and_join_key_are_not_interchangeable(unsealed_st
         await key_store.unwrap_snapshot_key("static", key_store.barrier.get_plain(JOIN_KEY_PATH))
 
 
-async def test_shamir_node_uses_no_key_for_a_snapshot_of_another_seal_type(unsealed):
+async def test_shamir_node_cannot_unwrap_the_key_of_a_snapshot_with_another_seal_type(unsealed):
     with pytest.raises(UnwrapFailed, match="is sealed with"):
         await unsealed.seal_manager.key_store.unwrap_snapshot_key("static", b"")

@@ -8,7 +8,7 @@ from strongroom_node.core.ceremonies.rotate import configure_rotation, get_key_s
 from strongroom_node.sdk.errors import BadRequest, Sealed
 
 
-async def test_rotation_adds_a_term_and_old_data_stays_readable(unsealed):
+async def test_rotation_increments_the_key_term_and_old_data_stays_readable(unsealed):
     await unsealed.write(b"kept")
     before = get_key_status(unsealed.store.barrier)
     assert set(before) == {"term", "install_time", "encryptions"}

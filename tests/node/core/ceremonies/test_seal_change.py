@@ -270,7 +270,9 @@ async def test_a_root_token_is_generated_without_the_kms(node):
 
 
 @pytest.mark.parametrize("event", ["upgrade", "kms-rotation", "root-rekey", "recovery-rekey"])
-async def test_recovery_key_verifier_stays_current(node, old_kms, event):
+async def test_recovery_keys_are_verifiable_without_the_kms_after_an_upgrade_kms_rotation_or_rekey(
+    node, old_kms, event
+):
     old_kms.failure = None
     if event == "upgrade":
         await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})

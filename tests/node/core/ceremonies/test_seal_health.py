@@ -101,7 +101,7 @@ async def test_standby_leaves_rewrapping_to_the_active_node(kms, harness, monkey
     assert read_key_ids(harness) == {"key:v2"}
 
 
-async def test_failed_rewrap_is_retried_at_the_short_interval(kms):
+async def test_failed_rewrap_is_logged_and_retried_after_the_unhealthy_check_interval(kms):
     async def rewrap():
         raise LogFailed("disk full")
 

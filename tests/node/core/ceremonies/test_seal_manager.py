@@ -163,7 +163,7 @@ async def test_sealing_cancels_ceremonies_in_progress(unsealed):
     assert (await unsealed.request("GET", "generate-root/attempt"))["started"] is False
 
 
-async def test_stop_seals_the_barrier_without_calling_the_core(unsealed):
+async def test_stop_seals_the_barrier_without_running_the_seal_callbacks(unsealed):
     before = list(unsealed.events)
     await unsealed.seal_manager.stop()
     assert unsealed.seal_manager.is_sealed

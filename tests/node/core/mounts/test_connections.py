@@ -70,7 +70,7 @@ def test_unreachable_system_rejects_requests_immediately_except_for_one_probe(sy
     assert (system.state, system.error, system.next_probe_time) == ("ok", "", None)
 
 
-def test_rejected_statement_leaves_the_state_ok_but_rejected_credentials_do_not(system):
+def test_connection_state_is_ok_after_a_rejected_statement_and_refused_after_rejected_credentials(system):
     with pytest.raises(BadRequest):
         call_system(system, BadRequest("no such role"))
     assert system.state == "ok"

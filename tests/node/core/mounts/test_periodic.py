@@ -98,7 +98,7 @@ async def test_mount_can_be_removed_while_another_hook_runs():
     assert await harness.run_hooks() == ["one"]
 
 
-async def test_periodic_duty_runs_only_while_unsealed(node):
+async def test_periodic_background_task_runs_only_while_unsealed(node):
     assert "periodic" in node.core.duties
     await node.core.seal_manager.seal()
     assert not await node.core.duties.join()

@@ -40,7 +40,7 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
     )
 
 
-def test_writes_predicate_is_rejected_on_a_path_that_declares_its_handling_node():
+def test_path_with_a_writes_predicate_is_rejected_unless_any_node_may_handle_it():
     with pytest.raises(ValueError, match=r"must declare `where=Where\.ANY`"):
         Path("creds/{role}", writes=lambda _engine, _names: True)
 

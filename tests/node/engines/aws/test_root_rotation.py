@@ -78,7 +78,7 @@ async def test_concurrent_root_rotations_are_serialized(node, moto, admin):
     assert await read_configured_key(node) in new_keys
 
 
-async def test_key_from_a_lost_response_blocks_rotation_until_it_is_deleted(node, aws, moto, admin):
+async def test_access_key_whose_creation_response_was_lost_blocks_rotation_until_it_is_deleted(node, aws, moto, admin):
     aws.reset(n3="after")
     assert isinstance(await node.expect_error("update", "aws/config/rotate-root"), SystemUnreachable)
     (lost,) = set(list_access_keys(moto, "vault")) - {admin.access_key}

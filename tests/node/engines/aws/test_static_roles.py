@@ -52,7 +52,7 @@ async def test_access_key_stays_valid_until_the_second_rotation(node, moto):
     assert isinstance(await node.expect_error("read", "aws/static-creds/app"), NotFound)
 
 
-async def test_rotation_with_keys_1_deletes_the_previous_key(node, moto):
+async def test_rotation_deletes_the_previous_key_if_the_role_keeps_only_one_key(node, moto):
     await write_role(node, keys=1)
     first = await read_credentials(node)
     await run_due_task(node, "rotate", "app", 3601)
@@ -167,7 +167,7 @@ async def test_static_role_in_another_account_is_rejected(node, moto):
     assert not list_access_keys(moto, "app")
 
 
-async def test_key_that_is_dated_in_the_future_is_rotated(node):
+async def test_key_is_rotated_if_the_clock_moves_back_before_its_creation_time(node):
     await write_role(node)
     first = await read_credentials(node)
     node.time -= 86400

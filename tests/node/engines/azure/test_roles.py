@@ -19,7 +19,7 @@ async def read_role(mount):
     return (await mount.node.request("read", "azure/roles/app")).data
 
 
-async def test_role_and_group_names_are_resolved_to_ids_and_a_read_can_be_written_back(mount, azure):
+async def test_role_and_group_names_are_resolved_to_ids_and_the_role_round_trips_through_read_and_write(mount, azure):
     role_id = azure.arm.define_role("O'Brien & Co")
     roles = [
         {"Role_Name": "o'brien & co", "scope": "/"},

@@ -5,7 +5,7 @@ from support.harness.hold import try_everything_on_hold
 from support.harness.node import running_node
 
 
-async def test_acls_are_not_bootstrapped_and_no_token_is_created_on_hold():
+async def test_acls_are_not_bootstrapped_and_no_token_is_created_during_the_takeover_hold():
     async with running_node() as node:
         await node.request("update", "sys/mounts/consul", type="consul")
         with running_fake() as consul:

@@ -92,7 +92,9 @@ async def test_every_credential_syntax_logs_in_and_the_password_is_not_returned(
     assert details.get("username") == fields.get("username")
 
 
-async def test_disable_escaping_does_not_decode_a_password_that_works_literally(configure, postgres, run_sql):
+async def test_disable_escaping_does_not_percent_decode_a_password_that_the_server_accepts_unchanged(
+    configure, postgres, run_sql
+):
     run_sql("DROP ROLE IF EXISTS percent; CREATE ROLE percent LOGIN PASSWORD 'p%41'")
     url = f"postgres://percent:{{{{password}}}}@127.0.0.1:{postgres.port}/app"
     await configure(url, password="p%41", disable_escaping=True)
@@ -105,7 +107,7 @@ async def test_unknown_url_parameter_is_rejected_by_name(configure, postgres):
         await configure(f"{postgres.url}&ssl_mode=require")
 
 
-async def test_unsupported_url_requirement_is_rejected_unless_it_is_already_stored(configure, monkeypatch):
+async def test_url_that_requires_channel_binding_is_rejected_unless_it_is_already_stored(configure, monkeypatch):
     url = f"{SAFE}?channel_binding=require"
     with pytest.raises(BadRequest, match="requires channel_binding, which is not supported"):
         await configure(url, verify_connection=False)
@@ -158,7 +160,7 @@ async def test_config_read_returns_the_client_certificate_without_its_key():
         assert "in PEM" in str(error)
 
 
-async def test_changing_the_host_requires_the_hidden_password_again():
+async def test_changing_the_host_requires_the_password_again_if_hide_root_is_set():
     async with running_node() as node:
         await node.request("update", "sys/mounts/database", type="database")
         kind = {"plugin_name": "postgresql-database-plugin", "verify_connection": False}

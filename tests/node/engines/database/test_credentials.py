@@ -333,7 +333,9 @@ async def test_unleased_users_of_a_deleted_connection_can_be_deleted(node, run_s
     assert "failed to find entry" in str(await node.expect_error("update", "database/reset/pg"))
 
 
-async def test_name_of_an_externally_dropped_user_can_be_released(node, run_sql, postgres):
+async def test_username_of_an_externally_dropped_user_is_reusable_after_its_unleased_entry_is_deleted(
+    node, run_sql, postgres
+):
     await connect(node, postgres.address, username_template="v-always-the-same")
     lease = await node.request("read", "database/creds/readonly")
     release_request = "delete", "database/unleased/pg/v-always-the-same"

@@ -136,7 +136,7 @@ async def test_pending_revocations_survive_an_outage_and_the_deletion_of_their_c
     assert database.users.keys() == {"root", "app"}
 
 
-async def test_failed_batch_does_not_delete_a_user_twice(node, database):
+async def test_retry_of_a_failed_revocation_batch_does_not_delete_a_user_twice(node, database):
     for _ in range(3):
         await node.request("read", "db/creds/app")
 
@@ -180,7 +180,7 @@ async def test_stored_password_is_not_reused_for_another_plugin_or_for_another_s
     assert node.core.components.router.find("db/").engine.get_config("one").root.given.password == ""
 
 
-async def test_role_needs_a_credential_type_that_the_plugin_reports_and_hides_its_ca_key(node):
+async def test_role_rejects_an_unsupported_credential_type_and_its_read_omits_the_ca_key(node):
     role = {"db_name": "one", "credential_type": "rsa_private_key"}
     assert "unsupported credential_type" in str(await node.expect_error("update", "db/roles/key", **role))
     ca, other = SampleCA("one", now=node.time), SampleCA("two", now=node.time)

@@ -94,7 +94,7 @@ def test_writes_are_always_acknowledged():
     assert build_write_concern({"w": "0"}) == {"w": 1}
 
 
-def test_role_without_a_database_belongs_to_the_users_database():
+def test_mongodb_role_without_a_db_defaults_to_the_users_database():
     statement = parse_user_statement(['{"DB": "shop", "roles": [{"role": "read"}, {"role": "read", "db": "hr"}]}'])
     assert statement.list_roles() == [{"role": "read", "db": "shop"}, {"role": "read", "db": "hr"}]
     assert parse_user_statement([]).database == "admin"

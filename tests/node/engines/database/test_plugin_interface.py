@@ -33,7 +33,9 @@ def test_redact_message_accepts_its_deprecated_keyword():
         (ServerInfo, (), "may_outlast", "may_outlast_timeout", True),
     ],
 )
-def test_renamed_field_keeps_its_deprecated_name(value_class, arguments, old_name, new_name, value):
+def test_old_name_of_a_renamed_field_works_with_a_deprecation_warning(
+    value_class, arguments, old_name, new_name, value
+):
     with pytest.warns(DeprecationWarning, match=f"use {new_name}$"):
         instance = value_class(*arguments, **{old_name: value})
     assert getattr(instance, new_name) == value

@@ -127,7 +127,7 @@ async def test_objects_of_a_revoked_user_gain_no_privileges(harness):
     assert harness.admin("SELECT item, encode(lo_get(4242), 'escape') FROM diary") == [("private", "blob")]
 
 
-async def test_retained_owner_role_has_no_privileges(harness):
+async def test_revoked_user_that_is_retained_because_it_owns_objects_has_no_privileges(harness):
     harness.admin("""
         GRANT CREATE ON DATABASE app TO keeper WITH GRANT OPTION; ALTER ROLE keeper CREATEDB; SET ROLE keeper;
         CREATE SCHEMA "Odd.Name"; CREATE SEQUENCE "Odd.Name".counter; CREATE TYPE mood AS ENUM ('ok');
@@ -280,7 +280,7 @@ async def test_revocation_drops_users_for_every_combination_of_admin_and_user_pr
 
 
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
-async def test_objects_are_reassigned_on_request_but_never_to_an_administrator(harness):
+async def test_reassign_to_transfers_the_objects_of_a_revoked_user_but_never_to_an_administrator(harness):
     harness.admin("CREATE ROLE heir; GRANT heir TO keeper")
     for new_owner, expected in (("heir", "heir"), ("keeper", "revoked-"), (ADMIN, "revoked-")):
         lease = await harness.lease(reassign_to=new_owner)
@@ -292,7 +292,7 @@ async def test_objects_are_reassigned_on_request_but_never_to_an_administrator(h
 
 
 @pytest.mark.parametrize("administrator", ["createrole"])
-async def test_session_state_does_not_reach_the_next_operation(harness):
+async def test_session_state_does_not_leak_into_the_next_operation(harness):
     harness.log_in("keeper", "keeper")("GRANT shop TO keeper")
     for leak in ("SET ROLE shop", "SET search_path = nowhere", "CREATE TEMP TABLE orders ()"):
         revocation = 'DROP ROLE "{{name}}"; ' + leak

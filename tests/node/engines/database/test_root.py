@@ -91,7 +91,9 @@ async def test_rewriting_the_config_with_a_previously_rotated_password_keeps_the
     assert run_sql("SELECT 1", latest["username"], latest["password"]) == [(1,)]
 
 
-async def test_old_password_does_not_redirect_the_hidden_password_to_another_host(root_node, postgres):
+async def test_host_change_with_the_old_password_does_not_send_the_rotated_password_if_hide_root_is_set(
+    root_node, postgres
+):
     await root_node.request("update", "database/config/pg", hide_root=True)
     await root_node.request("update", "database/rotate-root/pg")
     async with Relay(postgres.port) as other:

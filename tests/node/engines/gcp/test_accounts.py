@@ -103,7 +103,7 @@ async def test_rejected_binding_leaves_no_new_account_and_keeps_the_previous_one
     assert gcp.tokens[(await node.request("read", "gcp/token/web")).data["token"]][0] is account
 
 
-async def test_credentials_are_issued_while_gcp_lags_and_throttles(node, gcp, app):
+async def test_credentials_are_issued_despite_propagation_delays_and_throttling(node, gcp, app):
     gcp.lag_seconds, gcp.throttle_every = 60, 3
     account = await write_roleset(node, gcp, **TOKENS)
     assert gcp.tokens[(await node.request("read", "gcp/token/web")).data["token"]][0] is account

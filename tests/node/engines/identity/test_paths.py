@@ -237,7 +237,9 @@ async def test_large_group_update_lists_the_current_members_once(identity, monke
     assert (await identity.body("read", "group/name/all"))["member_entity_ids"] == sorted(entity_ids[1:])
 
 
-async def test_long_member_list_is_validated_against_the_group_that_the_path_names(identity, monkeypatch):
+async def test_long_member_list_is_validated_against_the_group_in_the_path_and_not_the_id_in_the_body(
+    identity, monkeypatch
+):
     """A member without an entity remains after an ancestor namespace deletes that entity. Only its group accepts it."""
     monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
     entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(8)]

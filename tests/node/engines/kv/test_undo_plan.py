@@ -31,11 +31,11 @@ def build_secret(*versions, current=0, **fields):
     ],
     ids=["written", "deleted", "destroyed", "undeleted", "restored", "gap of another version"],
 )
-def test_past_state_includes_a_change_from_its_timestamp_onward(secret, versions_by_time):
+def test_point_in_time_state_of_a_secret_includes_changes_at_or_before_that_time(secret, versions_by_time):
     assert {time: find_past_state(secret, time, NOW).version for time in versions_by_time} == versions_by_time
 
 
-def test_past_state_before_the_last_pruned_gap_is_reported_as_incomplete():
+def test_point_in_time_state_before_the_retained_deletion_history_is_reported_as_incomplete():
     secret = build_secret(SecretVersion(10), gaps_known_from=30)
     assert find_past_state(secret, 29, NOW) == PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
     assert find_past_state(secret, 30, NOW) == PastState(1)

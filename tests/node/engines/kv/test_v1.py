@@ -65,7 +65,7 @@ async def test_empty_body_is_rejected(v1):
 
 
 @pytest.mark.parametrize("body", [b'{"other": 2}', b"v=1", b'{"v":1', b'{"v":"\xff"}', b"[" * 100_000])
-async def test_raw_body_that_differs_from_the_checked_data_is_not_stored(v1, body):
+async def test_raw_body_that_differs_from_the_data_checked_by_the_policy_is_not_stored(v1, body):
     """The policy check saw the decoded data, so a different raw body must not be stored instead."""
     await v1.request("update", "s", {"v": "1"}, body=body)
     assert await v1.body("read", "s") == {"v": "1"}

@@ -91,7 +91,9 @@ async def test_rewriting_the_original_bindpass_keeps_the_rotated_password(node, 
     assert len(domain.failed_logins) == len(changes)
 
 
-async def test_bindpass_written_after_a_reset_is_used_once_the_rotated_password_expires(node, domain):
+async def test_bindpass_written_after_an_external_password_reset_is_used_once_the_rotated_password_expires(
+    node, domain
+):
     await node.request("update", "ldap/rotate-root")
     domain.reset("vault", "Reset")
     assert "both are stored" in (await node.request("update", "ldap/config", bindpass="Reset")).warnings[0]
@@ -113,7 +115,9 @@ async def test_rotated_password_is_kept_when_a_lagging_replica_rejects_it(node, 
     await node.request("update", "ldap/rotate-role/app")
 
 
-async def test_url_change_requires_that_the_rotated_password_no_longer_works_and_never_sends_it(node, tree, domain):
+async def test_url_change_is_rejected_while_the_rotated_password_is_valid_and_the_new_server_never_receives_it(
+    node, tree, domain
+):
     await node.request("update", "ldap/rotate-root")
     await node.request("update", "ldap/config", **tree.config)
     assert "rotated password is still valid" in str(

@@ -231,7 +231,7 @@ async def revoke(node, response):
     await node.request("update", "sys/leases/revoke", lease_id=response.secret.lease_id, sync=True)
 
 
-async def test_revocation_follows_a_moved_account_and_a_renamed_group(node, tree):
+async def test_revocation_deletes_a_moved_account_and_removes_it_from_a_renamed_group(node, tree):
     before, elsewhere = await tree.read_entries(), await create_managed_tree(tree.slapd)
     response = await node.request("read", "ldap/creds/app")
     name = response.data["username"]
@@ -259,7 +259,7 @@ async def test_revocation_removes_a_member_under_its_new_dn(node, tree):
     assert (await tree.read_entries())["team"] == before["team"]
 
 
-async def test_the_rollback_of_an_interrupted_creation_follows_a_renamed_group(node, tree):
+async def test_rollback_of_an_interrupted_creation_removes_the_member_from_a_renamed_group(node, tree):
     before = await tree.read_entries()
     with interrupt("modify", 1, "after"):
         await node.expect_error("read", "ldap/creds/app")

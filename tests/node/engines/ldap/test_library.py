@@ -40,7 +40,7 @@ async def test_each_account_has_one_borrower_until_its_lease_expires(node, tree)
     assert await list_available(node) == ["desk1"]
 
 
-async def test_expired_old_lease_does_not_check_in_the_next_check_out(node, tree):
+async def test_expiry_of_an_earlier_lease_does_not_check_in_an_account_that_was_checked_out_again(node, tree):
     old = await node.request("update", f"{SET}/check-out", ttl=60)
     assert (await node.request("update", f"{SET}/check-in")).data == {"check_ins": ["desk1"]}
     assert not await tree.accepts(*old.data.values())
@@ -103,7 +103,7 @@ async def test_an_interrupted_check_in_is_completed_before_the_next_check_out(no
     assert [await tree.accepts("desk1", loan.data["password"]) for loan in (old, new)] == [False, True]
 
 
-async def test_library_account_is_retried_if_its_first_password_is_rejected(node, tree, monkeypatch):
+async def test_initial_rotation_of_a_library_account_is_retried_if_the_password_is_rejected(node, tree, monkeypatch):
     async def reject(_connection, _dn, password):
         raise DirectoryErrorResult(19, f"{password} is too simple")
 

@@ -216,7 +216,7 @@ async def test_static_role_for_the_bind_account_is_rejected_even_if_binddn_uses_
         await write_role(node, username="vault")
 
 
-async def test_a_missing_password_policy_is_accepted_and_changes_no_password(node, tree):
+async def test_missing_password_policy_gets_a_warning_on_config_write_and_fails_rotate_root(node, tree):
     assert (
         '"later" does not exist' in (await node.request("update", "ldap/config", password_policy="later")).warnings[0]
     )

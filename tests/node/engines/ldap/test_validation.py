@@ -49,7 +49,7 @@ async def test_invalid_write_is_rejected_with_its_reason(unconfigured, path, fie
         await unconfigured.request("update", f"ldap/{path}", **fields)
 
 
-async def test_openldap_alias_remains_the_mount_type(unconfigured):
+async def test_mount_enabled_as_openldap_reports_openldap_as_its_type(unconfigured):
     assert (await unconfigured.request("read", "sys/mounts/ldap")).data["type"] == "openldap"
 
 

@@ -44,7 +44,7 @@ class TestFakeNomad(NomadSuite):
         fake.add_response("DELETE", "acl/token/id", body, status)
         assert "marked-token" not in str(await node.expect_error("update", REVOKE_ALL, sync=True))
 
-    async def test_acls_are_not_bootstrapped_and_no_token_is_created_on_hold(self, node, fake):
+    async def test_acls_are_not_bootstrapped_and_no_token_is_created_during_the_takeover_hold(self, node, fake):
         bodies = {"config/access": {"address": fake.address}, "role/app": {"policies": "readers"}}
         rejected = await try_everything_on_hold(node, "nomad/", bodies=bodies)
         assert rejected == {("config/access", "update"), ("creds/app", "read")}
@@ -99,7 +99,7 @@ class TestFakeNomad(NomadSuite):
 
 
 @pytest.mark.parametrize(("bytes_max", "length"), [(0, 256), (-1, 256), (1, 32), (64, 64), (1000, 256)])
-def test_long_token_name_is_truncated_before_its_suffix(bytes_max, length):
+def test_long_token_name_is_truncated_and_keeps_its_suffix(bytes_max, length):
     name = credentials.build_token_name("app", "é" * 300, "f" * 20, bytes_max)
     assert name.endswith("-" + "f" * 20)
     assert length - 1 <= len(name.encode()) <= length

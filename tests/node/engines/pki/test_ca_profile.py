@@ -96,7 +96,7 @@ async def test_constraints_of_the_request_and_of_the_csr_both_apply(ca_mount):
         ("permitted_uri_domains", "10.0.0.1"),
     ],
 )
-async def test_an_invalid_constraint_is_rejected_by_name(pki, field, value):
+async def test_invalid_name_constraint_is_rejected_with_an_error_that_names_the_field(pki, field, value):
     with pytest.raises(BadRequest, match=f"invalid {field} value"):
         await pki.request("update", "root/generate/internal", {**CA, field: value})
 

@@ -91,7 +91,7 @@ async def test_role_rejects_invalid_key_bits_and_warns_about_key_usage(ca_mount)
     assert "key_usage=DigitalSignature" in warning
 
 
-async def test_no_key_issuer_or_role_is_stored_while_a_node_is_older(pki, monkeypatch):
+async def test_mldsa_keys_issuers_and_roles_are_rejected_until_all_nodes_are_upgraded(pki, monkeypatch):
     root = await pki.body("update", "root/generate/exported", ROOT)
     clock = FakeClock()
     store = await open_memory(clock)

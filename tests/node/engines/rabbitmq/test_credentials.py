@@ -94,7 +94,7 @@ async def test_existing_user_with_the_same_name_is_not_deleted(node, rabbitmq):
     assert rabbitmq.users == {user: {"password": "own"}}
 
 
-async def test_wrong_admin_password_is_reported_as_system_rejected(node, rabbitmq):
+async def test_wrong_admin_password_is_reported_as_a_rejection_by_rabbitmq(node, rabbitmq):
     await node.request(
         "update",
         "rabbitmq/config/connection",

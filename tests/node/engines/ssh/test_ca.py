@@ -99,7 +99,7 @@ async def test_rsa_key_is_validated_without_the_slow_prime_check(ssh):
     assert costs[1] < costs[0] / 4
 
 
-async def test_features_that_are_not_supported_are_rejected_by_name(ssh):
+async def test_unsupported_feature_is_rejected_with_an_error_that_names_it(ssh):
     for name in ("managed_key_name", "managed_key_id", "recover_snapshot_id"):
         with pytest.raises(BadRequest, match=name):
             await ssh.request("update", "config/ca", {name: "x"})

@@ -52,7 +52,7 @@ async def test_allowed_users_template_uses_the_entity_alias():
         )
 
 
-async def test_templated_role_is_identified_by_its_own_name(ssh, role):
+async def test_templated_role_is_not_confused_with_a_role_named_like_an_allowed_user(ssh, role):
     """An allowed username can equal the name of another role, and must not be mistaken for it."""
     await role(cidr_list="10.0.0.0/8", allowed_users="ann,anywhere", allowed_users_template=True)
     await ssh.request("update", "roles/anywhere", {"key_type": "otp", "default_user": "ubuntu"})

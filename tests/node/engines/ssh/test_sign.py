@@ -63,7 +63,7 @@ async def test_empty_principals_are_rejected_by_default(ssh, role):
     await expect_rejection(ssh, "no principals", cert_type="host")
 
 
-async def test_host_principal_must_be_a_true_subdomain(ssh, role):
+async def test_host_principal_must_be_a_strict_subdomain_of_an_allowed_domain(ssh, role):
     await role(allow_host_certificates=True, allowed_domains="example.com", allow_subdomains=True)
     assert (await sign_key(ssh, cert_type="host", valid_principals="a.example.com")).valid_principals == [
         b"a.example.com"

@@ -29,7 +29,7 @@ async def test_ciphertext_with_a_changed_version_prefix_does_not_decrypt(transit
         assert error == "cipher: message authentication failed"
 
 
-async def test_disallowed_version_is_rejected_in_any_numeric_spelling(transit):
+async def test_disallowed_key_version_is_rejected_in_any_number_format(transit):
     await transit.key()
     body = (await transit.encrypt(b"data")).split(":")[2]
     await transit.post("keys/k/rotate")

@@ -216,7 +216,7 @@ async def test_backup_of_a_convergent_key_with_the_counter_kdf_is_rejected(trans
         ("rsa-2048", "rsa_key", {"N": 8, "E": 3, "D": 3, "Primes": [2, 2, 2]}),
     ],
 )
-async def test_backup_with_invalid_key_numbers_is_rejected(transit, kind, name, value):
+async def test_backup_with_invalid_key_material_is_rejected(transit, kind, name, value):
     await transit.key(type=kind, **BACKUP_ALLOWED)
     document = decode_backup(await read_backup(transit))
     document["policy"]["keys"]["1"][name] = value
@@ -315,7 +315,7 @@ def test_mutated_backup_is_either_decoded_or_rejected(documents, data):
 
 @pytest.mark.parametrize("number", [10, 11], ids=["openbao", "vault"])
 @pytest.mark.parametrize("size", [32, 48])
-async def test_hmac_key_is_restored_from_either_type_number(transit, number, size):
+async def test_hmac_key_is_restored_with_the_key_type_number_of_vault_or_openbao(transit, number, size):
     await transit.key(type="hmac", key_size=size, **BACKUP_ALLOWED)
     document = decode_backup(await read_backup(transit))
     del document["policy"]["Type"]
@@ -336,7 +336,7 @@ async def test_backup_without_null_fields_and_with_local_times_is_restored(trans
     assert (version.secret, key.backup_info.time) == (b"", 1_000_002)
 
 
-async def test_managed_key_of_vault_is_rejected(transit):
+async def test_backup_of_a_vault_managed_key_is_rejected(transit):
     await transit.key(**BACKUP_ALLOWED)
     document = decode_backup(await read_backup(transit))
     document["policy"]["type"] = 10

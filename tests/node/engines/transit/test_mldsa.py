@@ -63,7 +63,7 @@ async def test_key_created_with_the_type_name_of_vault_is_read_back_with_that_na
     assert (key["type"], key["parameter_set"], key["keys"]["2"]["name"]) == ("ml-dsa", "65", "mldsa-65")
 
 
-async def test_parameter_set_of_another_type_is_ignored_with_a_warning(transit):
+async def test_parameter_set_is_ignored_with_a_warning_for_a_non_mldsa_key(transit):
     response = await transit.request("update", "keys/k", {"type": "ed25519", "parameter_set": "65"})
     assert response.warnings == ["parameter_set is ignored: it does not apply to key type ed25519"]
 
@@ -86,7 +86,7 @@ async def test_exported_seed_restores_the_key(transit):
     assert (await transit.get("keys/copy"))["keys"]["1"]["public_key"] == key["keys"]["1"]["public_key"]
 
 
-async def test_no_key_is_stored_while_a_node_is_older(transit, store, monkeypatch):
+async def test_mldsa_keys_are_rejected_until_all_nodes_are_upgraded(transit, store, monkeypatch):
     await transit.key(type="mldsa-44", **OPEN)
     backup = (await transit.get("backup/k"))["backup"]
     public = PRIVATE_KEY_CLASSES[44].generate().public_key()

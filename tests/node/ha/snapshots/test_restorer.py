@@ -367,7 +367,7 @@ def list_record_indexes(node) -> set[int]:
     return {barrier.root_view.index_of(path) for path in barrier.root_view.walk()}
 
 
-async def test_last_change_before_a_restore_is_not_served_from_a_cache(tmp_path):
+async def test_value_written_just_before_a_restore_is_not_served_from_a_cache_afterwards(tmp_path):
     """If the archive's cluster had a longer log, the restored record could get the index of the changed one."""
     seal = partial(create_seal, "static", STATIC)
     fields_by_path = {"sys/mounts/kv/tune": "default_lease_ttl", "sys/quotas/rate-limit/q": "rate"}

@@ -58,7 +58,7 @@ def test_number_of_normal_sized_chunks_is_unbounded():
     assert len(body.take_all()) == 3 * SMALL_CHUNKS_MAX * CHUNK_BYTES_MEAN_MIN
 
 
-def test_large_chunk_raises_the_limit_on_small_chunks():
+def test_large_chunk_increases_the_number_of_small_chunks_allowed():
     chunks = [bytes(SMALL_CHUNKS_MAX * CHUNK_BYTES_MEAN_MIN), *[b"x"] * (2 * SMALL_CHUNKS_MAX - 3)]
     assert feed_in_segments(ChunkedBodyParser(1 << 30), encode_chunked(*chunks)) == b""
     with pytest.raises(WireError):

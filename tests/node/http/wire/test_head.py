@@ -126,7 +126,7 @@ async def test_later_http_1_minor_version_is_treated_as_1_1():
         assert await client.is_alive()
 
 
-async def test_non_utf8_header_of_a_third_party_is_dropped():
+async def test_non_utf8_header_is_dropped_if_it_is_not_a_vault_header():
     """A proxy that adds a name with an umlaut breaks no request (RFC 9110, section 5.5)."""
     async with edge() as node:
         client = await node.connect()

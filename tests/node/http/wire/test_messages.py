@@ -120,7 +120,7 @@ def test_request_that_arrives_byte_by_byte_is_not_rejected():
         (b"GET /v1/a HTTP/1.1\r\nHost: a\r\n\n", 400, "CRLF"),
     ],
 )
-def test_bytes_that_cannot_become_a_head_are_rejected_without_waiting_for_more(data, status, text):
+def test_invalid_start_of_a_request_head_is_rejected_without_waiting_for_more_bytes(data, status, text):
     messages = MessageReader()
     messages.add(data)
     with pytest.raises(WireError) as raised:

@@ -95,7 +95,7 @@ async def test_passcode_grants_no_missing_capability_and_is_not_consumed_by_the_
     assert await ann.read(ann.build_headers("phone")) == {"k": "v"}
 
 
-async def test_unknown_method_denies_and_the_policy_write_warns(node, ann):
+async def test_policy_with_an_unknown_mfa_method_is_written_with_a_warning_and_denies_requests(node, ann):
     response = await node.request("update", "sys/policies/acl/guarded", policy=guard("phone", "fax"))
     assert response.warnings == ['mfa_methods: no MFA method is named "fax" yet']
     with pytest.raises(PermissionDenied, match='"fax", which does not exist'):
@@ -117,7 +117,7 @@ async def test_entity_that_is_disabled_during_the_validation_is_denied(node, ann
 
 
 @pytest.mark.parametrize("policy", [guard("phone", path="other"), guard("phone", "key")])
-async def test_policy_that_becomes_stricter_during_the_validation_denies(node, ann, monkeypatch, policy):
+async def test_request_is_denied_if_its_policy_becomes_stricter_during_mfa_validation(node, ann, monkeypatch, policy):
     monkeypatch.setattr(MFAValidator, "validate_all", lambda *_: node.policy("guarded", policy))
     with pytest.raises(PermissionDenied):
         await ann.read(ann.build_headers("phone"))

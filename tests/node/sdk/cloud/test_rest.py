@@ -94,7 +94,7 @@ async def test_retry_after_beyond_the_request_deadline_fails_immediately(cloud, 
 
 
 @pytest.mark.parametrize("status", [None, 500, 503])
-async def test_a_creation_with_an_unknown_result_is_not_repeated(cloud, client, status):
+async def test_create_call_with_an_unknown_outcome_is_not_retried(cloud, client, status):
     cloud.inject(status=status, is_after=True)
     with pytest.raises(SystemUnreachable, match="create a thing") as raised:
         await create(client)
@@ -102,7 +102,7 @@ async def test_a_creation_with_an_unknown_result_is_not_repeated(cloud, client, 
     assert len(cloud.things) == 1
 
 
-async def test_a_read_is_repeated_after_a_server_error(cloud, client):
+async def test_read_is_retried_after_a_server_error(cloud, client):
     await create(client)
     cloud.inject(status=503, times=2)
     assert await read(client) == {"count": 1}
@@ -171,7 +171,7 @@ async def test_waiting_callers_share_a_failed_login_and_the_next_caller_retries(
     assert len(cloud.requests) == 2
 
 
-async def test_idempotent_call_is_repeated_once_after_a_lost_connection(cloud, client):
+async def test_idempotent_call_is_retried_once_after_a_lost_connection(cloud, client):
     cloud.inject()
     await client.call("POST", f"{API}/token", operation="log in", is_idempotent=True)
     fault = cloud.inject(times=math.inf)

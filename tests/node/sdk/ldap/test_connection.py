@@ -108,7 +108,7 @@ async def test_ranged_attribute_is_read_completely(scripted, monkeypatch):
         await close_and_wait(client)
 
 
-async def test_references_to_other_servers_are_not_followed(connection):
+async def test_referrals_to_other_servers_are_not_followed(connection):
     entries = await connection.search(build_search("(|(ou=away)(ou=more))", "ou"))
     assert [entry.texts("ou") for entry in entries] == [["more"]]
     with pytest.raises(DirectoryErrorResult) as raised:

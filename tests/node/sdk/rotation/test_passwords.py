@@ -82,7 +82,7 @@ async def test_interrupted_rotation_of_a_single_user_never_loses_its_password(sc
 
 @pytest.mark.integration
 @given(SCRIPT)
-async def test_alternating_user_stays_valid_until_the_second_rotation(script):
+async def test_password_of_an_alternating_user_stays_valid_until_the_second_rotation(script):
     users = Users(TWO, script)
     read = [users.stored.given]
     for _ in range(12):
@@ -119,6 +119,6 @@ async def test_new_password_is_kept_even_if_the_verification_login_keeps_failing
         assert users.accepts(users.stored.given, users.stored.next)
 
 
-def test_rotation_with_a_future_timestamp_does_not_postpone_the_next_one():
+def test_last_rotation_time_in_the_future_does_not_postpone_the_next_rotation():
     passwords = Passwords(given=Account(username="app"), changed_at=9000.0)
     assert RotationTimes(period=60).compute_due_time_after_write(passwords, 100.0) == 160

@@ -176,7 +176,7 @@ def test_address_in_use_is_only_a_warning(installation):
 
 
 @pytest.mark.parametrize("days", [None, 0, 5, 90, -1])
-def test_self_renewed_certificate_is_reported_only_once_expired(installation, days):
+def test_automatically_renewed_certificate_is_reported_only_once_expired(installation, days):
     """`days` is None for a missing file, and 0 for a corrupt one."""
     if days:
         installation.issue(days=days)

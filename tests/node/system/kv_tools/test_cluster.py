@@ -99,7 +99,7 @@ def wait_for_audit(cluster, tool_path, path_part, count):
     return entries
 
 
-def test_manual_examples_run_as_printed(cluster, tmp_path):
+def test_documented_examples_run_unchanged(cluster, tmp_path):
     path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
     environment = {"PATH": path, "VAULT_ADDR": cluster.standbys()[0].address, "VAULT_TOKEN": cluster.token}
     run_steps(read_steps(PROJECT / "docs" / "operations" / "secret-tools.md"), tmp_path, environment)

@@ -248,7 +248,7 @@ async def test_importing_a_deleted_entity_again_does_not_revive_its_tokens(node)
     assert (await node.request("read", "auth/token/lookup-self", new)).data["entity_id"] == FIRST
 
 
-async def test_import_of_an_auth_method_needs_sudo_on_its_ordinary_path(node):
+async def test_import_of_an_auth_method_needs_sudo_on_its_sys_auth_path(node):
     await node.policy("importer", SUDO + 'path "sys/auth/people" { capabilities = ["create", "update"] }')
     token = await node.token("importer")
     with pytest.raises(PermissionDenied):

@@ -189,7 +189,9 @@ async def test_copy_is_denied_under_a_rule_with_parameter_or_wrapping_constraint
     "metadata",
     [{"custom_metadata": {"a": "b"}}, {"max_versions": 2}, {"cas_required": True}, {"delete_version_after": 9}],
 )
-async def test_target_metadata_path_is_required_only_for_a_secret_with_its_own_metadata(node, team, metadata):
+async def test_copy_needs_access_to_the_target_metadata_path_only_if_the_secret_has_non_default_metadata(
+    node, team, metadata
+):
     token = await create_token(node, MOVER | {"secret/metadata/shop/*": "deny"})
     await move(node, "secret/team/db", "secret/shop/plain", token, copy=True)
     await node.request("update", "secret/metadata/team/db", **metadata)
@@ -246,7 +248,7 @@ async def test_batched_transfer_checks_all_secrets_before_the_first_batch(node, 
 
 
 @pytest.mark.integration
-async def test_a_secret_above_the_transaction_limit_can_only_be_renamed(node, team):
+async def test_secret_above_the_transaction_limit_can_only_be_moved_within_its_mount(node, team):
     await put(node, "secret/team/large", *["x" * 900_000] * 10)
     assert "secret/team/large exceed 8 MiB" in await reject(node, BadRequest, target="other/", batched=True)
     assert (await move(node))["secrets"] == 4
@@ -312,12 +314,12 @@ async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_name(node, t
     ("limit", "message"),
     [(MoveSize(100, 2, 1 << 20), "use -batched"), (MoveSize(100, 100, 20), "versions of secret/team/db exceed")],
 )
-async def test_copy_that_exceeds_one_limit_of_a_transaction_is_rejected(node, team, monkeypatch, limit, message):
+async def test_copy_that_exceeds_any_transaction_limit_is_rejected(node, team, monkeypatch, limit, message):
     monkeypatch.setattr(move_module, "ATOMIC_MAX", limit)
     assert message in await reject(node, BadRequest, copy=True)
 
 
-async def test_copy_whose_secrets_are_too_large_only_together_needs_batches(node, monkeypatch):
+async def test_copy_whose_total_size_exceeds_the_transaction_limit_needs_the_batched_flag(node, monkeypatch):
     await node.request("update", "sys/mounts/other", type="kv-v2")
     monkeypatch.setattr(move_module, "ATOMIC_MAX", MoveSize(100, 100, 15_000))
     for name in ("a", "b"):

@@ -57,7 +57,7 @@ async def test_search_matches_names_in_kv_v1_and_v2_but_never_values(node):
     assert await find_paths(node, path="v1/" + "x" * 600) == []
 
 
-async def test_an_asterisk_in_a_word_matches_any_text(node):
+async def test_asterisk_in_a_search_term_matches_any_text(node):
     await write_v1_secrets(node, ["prod/eu/db", "prod/db", "db/prod/x", "prod/us/1/DB", "a*b"])
     assert await find_paths(node, text="prod/*/db") == ["v1/prod/eu/db", "v1/prod/us/1/DB"]
     assert await find_paths(node, text="prod/*/db eu") == ["v1/prod/eu/db"]

@@ -185,7 +185,7 @@ async def test_rollback_is_denied_under_a_rule_with_parameter_constraints(node, 
     assert "has constraints" in await reject(node, PermissionDenied, mistake, token=token)
 
 
-async def test_restoring_a_secret_with_its_own_metadata_needs_the_metadata_path(node):
+async def test_restoring_a_secret_with_non_default_metadata_needs_update_on_its_metadata_path(node):
     await put(node, "secret/team/db", 1)
     await node.request("update", "secret/metadata/team/db", max_versions=2)
     before = mark(node)

@@ -108,7 +108,7 @@ async def test_invalid_undo_from_a_snapshot_is_rejected_with_the_cause_and_chang
     assert await dump_folder(node, "secret/") == before
 
 
-async def test_undo_from_a_snapshot_needs_sudo_and_the_policies_of_each_secret(node):
+async def test_undo_from_a_snapshot_needs_sudo_and_skips_denied_secrets(node):
     archive = await save_snapshot(node)
     await make_mistakes(node)
     rules = {"sys/undo/snapshot": "update", "secret/+/team/*": "create read update delete list"}

@@ -38,7 +38,7 @@ async def test_mount_parameter_limits_the_openapi_document_to_one_mount_visible_
         assert "/sys/health" in (await read_document(node))["paths"]
 
 
-def test_field_subclass_of_a_plugin_can_use_the_released_name_of_values_from():
+def test_field_subclass_of_a_plugin_can_use_the_deprecated_alias_of_values_from():
     @dataclass(frozen=True)
     class RoleName(Text):
         of: str = "roles"

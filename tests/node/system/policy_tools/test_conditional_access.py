@@ -27,7 +27,7 @@ async def explain(node, *policies, **fields):
     return (await node.request("update", "sys/explain", "root", {"path": PATH, "policies": policies, **fields})).data
 
 
-async def test_explanation_names_the_rule_of_a_condition_even_if_another_rule_decides(node):
+async def test_explanation_names_the_rule_that_requires_approval_even_if_another_policy_grants_access(node):
     data = await explain(node, "plain", "approved")
     assert (data["allowed"], data["reason"], data["factors"]) == (False, "needs_approval", [FACTOR])
     assert data["summary"] == 'Needs approval by 2 members of "security", as required by policy "approved", line 1.'

@@ -29,7 +29,7 @@ async def test_policies_are_listed_with_their_lines_and_kinds_of_access(node):
     assert [one["name"] for one in (await find_who(node, operation="write"))["policies"]] == ["writer"]
 
 
-async def test_roles_groups_and_entities_are_listed_with_their_requests(node):
+async def test_roles_groups_and_entities_are_listed_with_their_request_counts(node):
     await node.policy("app", rule("secret/data/team/*", "read"))
     await node.policy("block", rule(PATH, "deny"))
     await node.policy("own", rule("secret/data/{{identity.entity.name}}/*", "read"))

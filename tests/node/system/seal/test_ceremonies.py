@@ -75,7 +75,7 @@ async def test_generate_root_works_without_a_client_token(node):
     assert await node.request("delete", "sys/generate-root/attempt", NO_TOKEN) is None
 
 
-async def test_shares_with_and_without_a_token_count_toward_one_threshold(node):
+async def test_key_shares_submitted_with_and_without_a_token_count_toward_the_same_threshold(node):
     nonce = (await node.request("update", "sys/generate-root/attempt", otp=OTP)).data["nonce"]
     await node.request("update", "sys/generate-root/update", key=node.shares[0], nonce=nonce)
     done = await node.request("update", "sys/generate-root/update", NO_TOKEN, key=node.shares[1], nonce=nonce)

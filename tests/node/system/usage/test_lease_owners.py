@@ -64,7 +64,7 @@ async def test_lease_owner_of_a_userpass_token_is_its_auth_mount_and_username(no
     assert list(await list_owners(node)) == ["auth/up/ ann"]
 
 
-async def test_secrets_of_batch_tokens_belong_to_their_role(node):
+async def test_lease_owner_of_a_secret_created_by_a_batch_token_is_the_login_role(node):
     await create_secret(node, await log_in(node, "web", token_type="batch"))
     assert (await list_owners(node))["auth/ci/approle/ role web"]["secrets"] == 1
 

@@ -37,13 +37,13 @@ async def test_prefix_of_a_disabled_mount_is_visible_only_with_access_to_it(node
     assert not path_filter.is_mount_visible("forme/")
 
 
-async def test_wildcard_read_reveals_a_path_only_to_a_caller_who_names_it(node):
+async def test_wildcard_read_makes_a_path_visible_only_if_the_caller_supplied_the_path(node):
     await node.request("update", "sys/auth/userpass", type="userpass")
     path_filter = await build_filter(node, {f"{USERS}*": "read"})
     assert path_filter.is_supplied_path_visible(f"{USERS}alice")
     assert not path_filter.is_visible(f"{USERS}alice")
 
 
-async def test_denial_of_a_secret_covers_its_other_paths_after_its_mount_is_disabled(node):
+async def test_deny_on_a_kv_data_path_covers_its_metadata_path_after_the_mount_is_disabled(node):
     path_filter = await build_filter(node, {"former/*": "list", "former/data/hidden": "deny"})
     assert [path_filter.is_denied(f"former/metadata/{name}") for name in ("hidden", "other")] == [True, False]

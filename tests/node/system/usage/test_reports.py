@@ -200,7 +200,7 @@ async def test_denials_report_masks_a_secret_path_embedded_in_a_sys_path(node, o
     assert [one["path"] for one in denials] == [f"{prefix}/*"]
 
 
-async def test_the_mount_lookups_of_the_cli_do_not_confirm_a_hidden_name(node):
+async def test_sys_who_does_not_reveal_a_denied_secret_path_through_sys_internal_ui_mounts_requests(node):
     path = "sys/internal/ui/mounts/secret/hr/marked"
     await node.request("read", path)
     operator = await create_operator(node, rule("sys/*", "read", "list"), rule("secret/*", "deny"))

@@ -36,7 +36,7 @@ ANN = IdentityContext(
         ("time.now.minus.1h", -2600),
     ],
 )
-def test_selector_renders_its_value(selector, value):
+def test_template_parameter_is_replaced_by_its_value(selector, value):
     assert render_claims(f'{{"v": {{{{ {selector} }}}}}}', ANN, 1000) == {"v": value}
 
 

@@ -288,7 +288,7 @@ async def test_order_cannot_exceed_the_validity_limits_of_the_role(acme):
     assert (await client.post(order["finalize"], {"csr": make_csr(["a.example.com"])}))[0] == 200
 
 
-async def test_role_not_after_does_not_lift_the_max_ttl(acme):
+async def test_role_not_after_does_not_override_the_max_ttl(acme):
     hour, now = 3600, acme.engine.now()
     await acme.request("patch", "roles/web", {"max_ttl": "24h", "not_after_bound": format_timestamp(now + 500 * hour)})
     client, names = Client(acme, BASE, "roles/web/acme"), [{"type": "dns", "value": "a.example.com"}]
@@ -302,7 +302,7 @@ async def test_role_not_after_does_not_lift_the_max_ttl(acme):
 
 
 @pytest.mark.integration
-async def test_certificates_last_90_days_at_most_by_default(acme, client, monkeypatch):
+async def test_max_ttl_defaults_to_90_days(acme, client, monkeypatch):
     day, now = 24 * 3600, acme.engine.now()
     assert (await acme.body("read", "config/acme"))["max_ttl"] == 90 * day
     await acme.request("patch", "issuer/default", {"leaf_not_after_behavior": "permit"})

@@ -63,7 +63,7 @@ async def test_authorization_and_order_of_another_account_are_not_found(ca_mount
     assert (await other.post(order["finalize"], {"csr": make_csr(["a.test"])}))[0] == 404
 
 
-async def test_account_is_unknown_at_another_directory(ca_mount, client):
+async def test_account_does_not_exist_in_another_acme_directory(ca_mount, client):
     await ca_mount.request("update", "roles/web", {"allow_any_name": True})
     client.directory = "roles/web/acme"
     client.kid = client.kid.replace("/acme/", "/roles/web/acme/")

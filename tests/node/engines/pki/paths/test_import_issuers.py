@@ -112,7 +112,7 @@ async def test_an_invalid_key_is_not_imported(pki, path):
             await import_bundle(pki, text, path=path)
 
 
-async def test_a_diffie_hellman_key_is_rejected_by_its_algorithm(ca_mount):
+async def test_diffie_hellman_key_is_rejected_as_an_unknown_key_type(ca_mount):
     certificate = encode_pem("CERTIFICATE", keys.replace_key(SampleCA().certificate, keys.DH_PUBLIC))
     with pytest.raises(BadRequest, match="unknown key type"):
         await import_bundle(ca_mount, certificate)

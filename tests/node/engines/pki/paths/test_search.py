@@ -73,7 +73,7 @@ async def test_search_by_expiry_continues_past_a_certificate_that_expired_betwee
     assert await search_inventory(ca_mount, **query, after=first_page["after"]) == [serials[2]]
 
 
-async def test_paginated_search_finds_matches_behind_certificates_with_many_names(ca_mount, issue, monkeypatch):
+async def test_paginated_search_continues_past_nonmatching_certificates_with_many_sans(ca_mount, issue, monkeypatch):
     monkeypatch.setattr(search, "DETAILS_MAX", 4)
     monkeypatch.setattr(search, "SCAN_KEYS_MAX", 3)
     for _ in range(3):

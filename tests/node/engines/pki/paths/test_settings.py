@@ -56,7 +56,7 @@ async def test_issuer_with_only_aia_templating_enabled_uses_the_urls_of_the_moun
     assert access.access_location.value == "http://a.test/ocsp"
 
 
-async def test_issuer_settings_are_read_back_in_the_spelling_of_vault(ca_mount):
+async def test_issuer_usage_and_signature_algorithm_are_normalized_as_in_vault(ca_mount):
     fields = {"usage": "issuing-certificates", "revocation_signature_algorithm": "ecdsawithsha256"}
     response = await ca_mount.request("update", "issuer/default", fields)
     assert response.data["usage"] == "issuing-certificates,read-only"

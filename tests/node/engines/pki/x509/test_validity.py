@@ -63,7 +63,7 @@ def test_validity_follows_the_role_request_and_limits(role, fields, limits, not_
         ({}, {}, {"issuer_not_after": NOW, "leaf_not_after_behavior": "permit"}, "leaf_not_after_behavior"),
     ],
 )
-def test_invalid_validity_request_is_rejected_by_its_rule(role, fields, limits, rule):
+def test_invalid_validity_request_is_rejected_with_the_violated_rule(role, fields, limits, rule):
     with pytest.raises(IssuanceRejected) as raised:
         compute_validity(Role(**role), ValidityRequest(**fields), replace(LIMITS, **limits), NOW)
     assert raised.value.violation.rule.partition(":")[0] == rule

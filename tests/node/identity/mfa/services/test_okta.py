@@ -65,7 +65,7 @@ async def test_wrong_api_token_is_reported_as_a_service_failure(environment, cal
         await confirm(environment(okta), msgspec.structs.replace(SETTINGS, api_token="x"), caller("ann@x.example"))
 
 
-async def test_call_is_repeated_once_after_a_lost_connection(environment, caller, okta):
+async def test_call_is_retried_once_after_a_lost_connection(environment, caller, okta):
     okta.disconnects = 1
     await confirm(environment(okta), SETTINGS, caller("ann@x.example"))
     okta.disconnects = 2

@@ -44,7 +44,7 @@ async def test_okta_and_radius_tokens_renew_only_with_a_valid_password(tmp_path,
                     assert "permission denied" not in str(await node.expect_error(*RENEW, token))
 
 
-async def test_gcp_token_renews_only_while_its_caller_satisfies_the_role(tmp_path, gcp):
+async def test_gcp_token_renews_only_while_its_service_account_or_instance_matches_the_role(tmp_path, gcp):
     root = gcp.iam.add_account("vault", ["iam.serviceAccounts.get", "compute.instances.get"])
     account = gcp.iam.add_account("web")
     instance = gcp.compute.add_instance("web-1", account, labels={"tier": "web"})

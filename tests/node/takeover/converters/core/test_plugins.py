@@ -72,7 +72,9 @@ async def test_plugin_in_a_container_or_outside_the_plugin_directory_is_omitted_
         }
 
 
-async def test_symbolic_link_counts_as_missing_and_a_deregistered_database_plugin_is_not_registered_again(tmp_path):
+async def test_symlinked_plugin_binary_counts_as_missing_and_a_deregistered_database_plugin_is_not_registered_again(
+    tmp_path,
+):
     for name in ("retired", "mssql-database-plugin"):
         (tmp_path / name).write_bytes(b"binary")
     (tmp_path / "shop").symlink_to("retired")

@@ -45,7 +45,7 @@ async def test_secret_is_carried_completely_or_reported_as_omitted(tmp_path):
     assert "s3cret" not in str(node.report)
 
 
-async def test_mount_with_an_unsupported_restriction_is_omitted_as_one_entry(tmp_path):
+async def test_mount_with_an_unsupported_restriction_is_omitted_with_a_single_report_entry(tmp_path):
     storage = SourceStorage()
     mount = mount_versioned(storage)
     mount.put("b/config", encode_protobuf({400: 1}))

@@ -60,7 +60,7 @@ def test_packed_id_and_name_round_trip_with_or_without_a_namespace_suffix(suffix
     assert keys.unpack_pair(keys.pack_pair(make_id(1) + suffix, name)) == (make_id(1) + suffix, name)
 
 
-async def test_omitted_entity_and_the_other_owner_of_its_alias_are_disabled(tmp_path):
+async def test_omitted_entities_are_disabled_including_both_entities_with_a_duplicate_alias(tmp_path):
     storage = SourceStorage()
     entities = [
         {2: make_id(1), 3: "plain", 1: build_alias(1, "plain"), 7: make_id(9), 8: ["Own", " ROOT"]},

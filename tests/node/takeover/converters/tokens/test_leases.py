@@ -38,7 +38,9 @@ async def test_lease_keeps_its_times_and_expires_early_only_if_its_token_is_inva
     assert node.report["due"]["expired_leases"] == {"db/": 3}
 
 
-async def test_lease_in_a_namespace_is_scheduled_and_revoked_with_an_ancestors_token_or_its_batch_token(tmp_path):
+async def test_lease_in_a_namespace_is_scheduled_and_revoked_with_its_service_or_batch_token_from_an_ancestor_namespace(
+    tmp_path,
+):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")
     tenant.mount("db/", "database")

@@ -19,7 +19,7 @@ def lookup(node, token, namespace=None):
     return (tree.open(namespace.id) if namespace else tree.root).components.tokens.lookup(token)
 
 
-async def test_invalid_tokens_are_dropped_with_their_descendants_without_consent(tmp_path):
+async def test_invalid_tokens_and_their_descendants_are_dropped_without_being_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     dead = [
         put_token(storage, expires_in=0),
@@ -170,7 +170,7 @@ async def test_tokens_and_roles_keep_their_restrictions(tmp_path):
     assert list(role["disallowed_policies_glob"]) == ["admin*"]
 
 
-async def test_second_record_of_a_token_does_not_replace_the_first(tmp_path):
+async def test_duplicate_record_for_a_token_id_is_omitted_and_does_not_replace_the_first(tmp_path):
     storage = SourceStorage()
     token = put_token(storage, salted_id="h1")
     put_token(storage, id=token, salted_id="h2", policies=["admin"])

@@ -69,7 +69,9 @@ async def test_carried_leases_renew_until_their_password_expires_and_are_revoked
         assert (await node.request("read", "azure/creds/app")).data["client_secret"]
 
 
-async def test_write_of_persistent_role_removes_only_the_dropped_assignment(azure, storage, tmp_path):
+async def test_updating_a_persist_app_role_deletes_only_the_assignment_of_the_removed_azure_role(
+    azure, storage, tmp_path
+):
     application, ids, grants = create_principal(azure, "Reader", "Contributor")
     role = {"persist_app": True, "azure_roles": grants, "application_id": application.client_id, **ids}
     role |= dict.fromkeys(("application_object_id", "managed_application_object_id"), application.object_id)

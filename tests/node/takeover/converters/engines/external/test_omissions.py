@@ -18,7 +18,7 @@ def build_ldap_role(username, **account):
     return {"static_account": defaults | {"rotation_period": 3600 * SECOND} | account}
 
 
-def test_mount_is_omitted_with_its_configuration_so_that_it_cannot_use_the_nodes_credentials(tmp_path):
+def test_mount_with_unsupported_config_is_omitted_so_that_it_cannot_fall_back_to_the_nodes_credentials(tmp_path):
     storage = SourceStorage()
     federation = {"identity_token_audience": "vault"}
     configurations = {
