@@ -46,10 +46,10 @@ class ScriptedSecondary:
         self._token = messages.decode_token(wrapped["wrap_info"]["token"])
         self._connection = HTTPConnection(*primary.targets("leader")[0], timeout=TIMEOUT_SECONDS)
         self._keys = LinkKeys(os.urandom(KEYS_BYTES))
-        self._view = messages.SiteView("bench", "stream-wals", (self._token.timeline,), (), LATEST_FORMAT)
-        self._position, self._keyring_hash, self._ticket = self._token.timeline.start, b"", b""
+        self._site_status = messages.SiteStatus("bench", "stream-wals", (self._token.timeline,), (), LATEST_FORMAT)
+        self._position, self._keyring_hash, self._replay_nonce = self._token.timeline.start, b"", b""
         self._session: LinkSession | None = None
-        self._call(messages.Announce())  # obtains the first ticket
+        self._call(messages.Announce())  # obtains the first replay nonce
         self._call(messages.Activate(self._token.secret))
         agreement = KeyAgreement(self._keys.public, self._token.public_keys, os.urandom(KEY_BYTES))
         response = self._call(messages.Announce(), agreement.key_share)
@@ -69,13 +69,15 @@ class ScriptedSecondary:
 
     def _call(self, body: messages.RequestBody, key_share: bytes = b"") -> messages.LinkResponse:
         session, primary_keys = self._session, self._token.public_keys
-        request = msgpack.encode(messages.LinkRequest(os.urandom(16), self._ticket, self._view, body, key_share))
+        request = msgpack.encode(
+            messages.LinkRequest(os.urandom(16), self._replay_nonce, self._site_status, body, key_share)
+        )
         message = session.seal(request) if session else self._keys.seal(primary_keys, REQUEST, request)
         self._connection.request("POST", f"/v1/{messages.LINK_PATH}", message, {"Content-Type": messages.MEDIA_TYPE})
         encrypted = self._connection.getresponse().read()
         plaintext = session.open(encrypted) if session else self._keys.open(primary_keys, RESPONSE, encrypted)
         response = msgpack.decode(plaintext, type=messages.LinkResponse)
-        self._ticket = response.ticket
+        self._replay_nonce = response.replay_nonce
         return response
 
 

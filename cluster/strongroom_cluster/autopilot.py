@@ -42,7 +42,7 @@ class PeerStatus:
     node_id: str
     is_voter: bool
     is_leader: bool
-    silence_seconds: float  # since its last response, or since this node became leader
+    seconds_since_contact: float  # since its last response, or since this node became leader
     last_index: int  # the last index acknowledged to this leader, 0 if none
     may_vote: bool = True  # False for a permanent non-voter
 
@@ -81,7 +81,7 @@ def assess_health(
     for peer in peers:
         is_healthy = peer.is_leader or (
             peer.last_index > 0  # never promote a node that has not connected: as a voter it could no longer join
-            and peer.silence_seconds <= config.last_contact_seconds_max
+            and peer.seconds_since_contact <= config.last_contact_seconds_max
             and last_index - peer.last_index <= config.trailing_entries_max
         )
         previous = previous_health.get(peer.node_id)
@@ -106,7 +106,7 @@ def choose_membership_change(
 def _choose_dead_peer(
     peers: list[PeerStatus], health: Mapping[str, NodeHealth], config: AutopilotConfig
 ) -> RemoveDeadNode | None:
-    dead = [peer for peer in peers if not peer.is_leader and peer.silence_seconds > config.dead_server_seconds]
+    dead = [peer for peer in peers if not peer.is_leader and peer.seconds_since_contact > config.dead_server_seconds]
     for peer in dead:
         if not peer.is_voter:
             return RemoveDeadNode(peer.node_id)

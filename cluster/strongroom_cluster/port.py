@@ -185,7 +185,7 @@ class ClusterStore(Protocol):
         """Return the connections to the other nodes."""
         ...
 
-    def set_silent(self, *, is_silent: bool) -> None:
+    def set_isolated(self, *, is_isolated: bool) -> None:
         """Start or stop behaving like a frozen host towards the rest of the cluster, for a drill."""
         ...
 

@@ -20,18 +20,20 @@ CLEANUP_CONFIG = AutopilotConfig(cleanup_dead_servers=True, min_quorum=3, dead_s
 
 
 def build_voter(name: str, silence: float = 0.0, last_index: int = 1000) -> PeerStatus:
-    return PeerStatus(name, is_voter=True, is_leader=False, silence_seconds=silence, last_index=last_index)
+    return PeerStatus(name, is_voter=True, is_leader=False, seconds_since_contact=silence, last_index=last_index)
 
 
 def build_learner(name: str, silence: float = 0.0, last_index: int = 1000, **options: bool) -> PeerStatus:
-    return PeerStatus(name, is_voter=False, is_leader=False, silence_seconds=silence, last_index=last_index, **options)
+    return PeerStatus(
+        name, is_voter=False, is_leader=False, seconds_since_contact=silence, last_index=last_index, **options
+    )
 
 
-LEADER = PeerStatus("n0", is_voter=True, is_leader=True, silence_seconds=0.0, last_index=1000)
+LEADER = PeerStatus("n0", is_voter=True, is_leader=True, seconds_since_contact=0.0, last_index=1000)
 
 
 def build_health(*peers: PeerStatus, since: float = 0.0) -> dict[str, NodeHealth]:
-    return {peer.node_id: NodeHealth(peer.silence_seconds <= 10, since) for peer in peers}
+    return {peer.node_id: NodeHealth(peer.seconds_since_contact <= 10, since) for peer in peers}
 
 
 def test_healthy_node_has_recent_contact_and_a_small_log_lag() -> None:
@@ -131,7 +133,7 @@ def test_any_removal_leaves_a_healthy_majority(others: list[PeerStatus], min_quo
     health = assess_health(peers, {}, config, 3000, 0.0)
     decision = choose_membership_change(peers, health, config, 0.0)
     if isinstance(decision, RemoveDeadNode):
-        assert next(peer for peer in peers if peer.node_id == decision.node_id).silence_seconds > 60
+        assert next(peer for peer in peers if peer.node_id == decision.node_id).seconds_since_contact > 60
         remaining = [peer for peer in peers if peer.is_voter and peer.node_id != decision.node_id]
         was_voter = len(remaining) < sum(peer.is_voter for peer in peers)
         assert not was_voter or len(remaining) >= max(min_quorum, 3)

@@ -16,6 +16,7 @@ VAGUE_NAMES = {"answer", "asked", "found", "given", "kept", "made", "patience", 
 VAGUE_NAMES |= {"doing", "goes", "having", "heard", "is_here", "look", "looks", "owed", "shows", "theirs", "thing"}
 RETIRED_NAMES = {"ballot", "handover", "keeper", "lead", "make_side", "making", "rescue"}
 RETIRED_NAMES |= {"give_back", "hands_on", "left_out", "newcomer", "patience_ms", "peering", "take_up", "way_out"}
+RETIRED_NAMES |= {"acked", "pulse", "pump", "silence_seconds", "survey", "ticket", "unmuted"}
 EXCEPTIONS = Path(__file__).with_name("vague_names.txt")
 """Released or stored names, and names that have yet to be replaced. The list may only shrink."""
 

@@ -54,7 +54,7 @@ class PausedCluster:
         self.leader.receive(
             core.name, wire.AppendResponse(self.term if term is None else term, index + 1, True, number)
         )
-        self.leader.pump()
+        self.leader.run_iteration()
         assert self.leader.failure is None
 
 

@@ -1,6 +1,6 @@
 """Simulate Raft nodes that start from one configuration: `python -m sim.self_init SEEDS [FIRST_SEED]`.
 
-The real `FounderElection` decides. Each query of a survey, each write and each step of a join is a separate event, and
+The real `FounderElection` decides. Each query of a poll, each write and each step of a join is a separate event, and
 between any two a node may be killed, lose its disk or be partitioned. A cluster is modelled as its ID on a disk.
 """
 
@@ -48,12 +48,14 @@ class SimNode:
 
     def _initialize(self) -> Iterator[None]:
         while self.cluster is None:
-            survey = {}
+            poll_results = {}
             for target in self._list_targets():
                 is_reachable = self.world.can_reach(self, target)
-                survey[target.address] = target.election.build_report(target.storage) if is_reachable else "timeout"
+                poll_results[target.address] = (
+                    target.election.build_report(target.storage) if is_reachable else "timeout"
+                )
                 yield
-            if self.election.decide(self.storage, survey).is_founder:
+            if self.election.decide(self.storage, poll_results).is_founder:
                 yield  # the requests run
                 self.has_log = True
                 yield

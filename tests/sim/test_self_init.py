@@ -24,8 +24,10 @@ class IgnoresOtherCandidates(FounderElection):
 
 
 class IgnoresUnreachableNodes(FounderElection):
-    def decide(self, storage, survey):
-        return super().decide(storage, {address: report for address, report in survey.items() if report != "timeout"})
+    def decide(self, storage, poll_results):
+        return super().decide(
+            storage, {address: report for address, report in poll_results.items() if report != "timeout"}
+        )
 
 
 @pytest.mark.slow

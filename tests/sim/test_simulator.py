@@ -69,11 +69,11 @@ def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: 
 def test_invariants_hold_when_nodes_skip_the_raft_steps_around_a_sync() -> None:
     acknowledged = 0
     for seed in range(20):
-        world = World(seed, replace(plan_for(seed), skips_pumps=True))
+        world = World(seed, replace(plan_for(seed), skips_iterations=True))
         try:
             world.run()
         except Violation as error:
-            pytest.fail(f"seed {seed} with skips_pumps: {error}")
+            pytest.fail(f"seed {seed} with skips_iterations: {error}")
         acknowledged += world.counts["acknowledged"]
     assert acknowledged > 200
 

@@ -74,7 +74,7 @@ class Plan:
     sync_loss: float = 0.0  # the share of one node's crashes that lose synced entries
     empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
-    skips_pumps: bool = False  # whether nodes skip the pumps around a sync, as the asyncio driver does
+    skips_iterations: bool = False  # whether nodes skip the iterations around a sync, as the asyncio driver does
     syncobj_fixes: SyncObjFixes = field(default_factory=SyncObjFixes)
 
 
@@ -300,24 +300,24 @@ class SimNode:
             self.later(self.world.rng.uniform(0, 0.0002), self._handle_wake)
 
     def _handle_wake(self) -> None:
-        if self.world.plan.skips_pumps and self.core.has_only_entries_to_write:
+        if self.world.plan.skips_iterations and self.core.has_only_entries_to_write:
             self._is_wake_scheduled = False
             self._start_write(self.core)
         else:
-            self._pump()
+            self._run_iteration()
 
     def _tick(self) -> None:
         assert self.core is not None
         self.core.record_free_space(0 if "low" in self.full else 1 << 40)
-        self._pump()
+        self._run_iteration()
         self.later(TIMINGS.tick_seconds, self._tick)
 
-    def _pump(self) -> None:
+    def _run_iteration(self) -> None:
         self._is_wake_scheduled = False
         core = self.core
         if core is None:
             return
-        core.pump()
+        core.run_iteration()
         if core.raft.is_leader:
             self.world.record_leader(core.raft.term, self.name)
         self._record_commit()
@@ -337,15 +337,15 @@ class SimNode:
         work, self._work = self._work, None
         has_truncated = any(isinstance(step, int) for step in work.steps)
         core.journal.write(work)
-        core.on_synced(may_skip_pump=self.world.plan.skips_pumps)
+        core.on_synced(may_skip_iteration=self.world.plan.skips_iterations)
         self.clear_recovered_entries(core.journal)
         for index, stage in core.journal.restores:
             if stage not in self.disk.stages and index > self.machine.applied_index:
                 raise Violation(f"{self.name} has a restore in its log at {index}, and not what it restores")
         if has_truncated:
             self.world.check_promises()
-        if not self.world.plan.skips_pumps:
-            self._pump()
+        if not self.world.plan.skips_iterations:
+            self._run_iteration()
 
     def _record_commit(self) -> None:
         core = self.core

@@ -56,13 +56,13 @@ def open_transport() -> Iterator[Any]:
         transport.session.close()
 
 
-def fetch_identity(key_json: str = "") -> GoogleIdentity:
+def fetch_identity(key_file: str = "") -> GoogleIdentity:
     """Obtain an access token with the content of a service account's key file, or else the default credentials."""
     with open_transport() as transport:
         import google.auth  # noqa: PLC0415
 
-        if key_json:
-            credentials = _parse_key_json(key_json)
+        if key_file:
+            credentials = _parse_key_json(key_file)
         else:
             credentials, _ = google.auth.default([CLOUD_PLATFORM_SCOPE], transport)
         credentials.refresh(transport)

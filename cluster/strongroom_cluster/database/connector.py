@@ -44,9 +44,9 @@ class DatabaseConnector:
         """The latest format that all nodes can read, as last seen. It never decreases."""
         self.history_id = ""
         """The random ID that the log got when its tables were created, which distinguishes it from any other log."""
-        self.unmuted = asyncio.Event()
-        """Cleared during a drill that silences this node. The leader and the follower wait for it before each query."""
-        self.unmuted.set()
+        self.not_isolated = asyncio.Event()
+        """Cleared during a drill that isolates this node. The leader and the follower wait for it before each query."""
+        self.not_isolated.set()
         self._dialect = dialect
         self._get_position = get_position
         self._directory = directory

@@ -21,7 +21,7 @@ class LeaderRow:
     term: int
     holder: str
     address: str  # host:port of the holder's cluster port
-    silence_seconds: float  # since the last renewal, by the database's clock; negative if the clock was set back
+    seconds_since_renewal: float  # since the last renewal, by the database's clock; negative if the clock was set back
     is_connected: bool  # the holder's session exists
     last_index: int
     format: int = OLDEST_FORMAT  # the latest format that all nodes can read
@@ -40,7 +40,7 @@ def extend_lease_for_stall(leader_row: LeaderRow, notice: StallNotice, now: floa
     """Return the leader row, with a renewed lease if its holder has just reported a stall."""
     is_from_holder = (notice.sender, notice.term) == (leader_row.holder, leader_row.term)
     is_fresh = now - notice.received_at <= NOTICE_TTL_SECONDS
-    return replace(leader_row, silence_seconds=0.0) if is_from_holder and is_fresh else leader_row
+    return replace(leader_row, seconds_since_renewal=0.0) if is_from_holder and is_fresh else leader_row
 
 
 def is_leadership_free(leader_row: LeaderRow, disconnected_seconds: float) -> bool:
@@ -48,7 +48,7 @@ def is_leadership_free(leader_row: LeaderRow, disconnected_seconds: float) -> bo
 
     A leader that only lost its connection reconnects within `RECONNECT_GRACE_SECONDS`, which avoids a failover.
     """
-    is_lease_expired = abs(leader_row.silence_seconds) > LEASE_SECONDS
+    is_lease_expired = abs(leader_row.seconds_since_renewal) > LEASE_SECONDS
     return not leader_row.holder or is_lease_expired or disconnected_seconds >= RECONNECT_GRACE_SECONDS
 
 

@@ -94,7 +94,7 @@ class DatabaseFollower:
                 return leader_row
 
     async def _open(self) -> DatabaseSession:
-        await self._database.unmuted.wait()
+        await self._database.not_isolated.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
             self._is_log_continuous = self._database.is_position_verified

@@ -122,7 +122,7 @@ class LeaderLease:
 
     async def _open(self) -> DatabaseSession:
         """Return the current term's session, reconnecting if needed. Raises ProposalTimedOut if that fails."""
-        await self._database.unmuted.wait()
+        await self._database.not_isolated.wait()
         session = self._session
         if session is not None and session.is_open:
             return session

@@ -390,7 +390,7 @@ class DatabaseLog(NotifyingLog):
     def _record_leader_row(self, leader_row: LeaderRow) -> None:
         self.leader_address = leader_row.address
         self._lease_holder = leader_row.holder
-        has_leader = leader_row.is_connected and abs(leader_row.silence_seconds) <= LEASE_SECONDS
+        has_leader = leader_row.is_connected and abs(leader_row.seconds_since_renewal) <= LEASE_SECONDS
         self.traceable_term = leader_row.term if has_leader else 0
         self._set_leader(leader_row.holder if has_leader and leader_row.holder else None)
 

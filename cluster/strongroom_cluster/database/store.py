@@ -151,13 +151,13 @@ class DatabaseStore:
             self.peer_connections.open(credentials)
             self._connect_to_leader(self.log.leader)
 
-    def set_silent(self, *, is_silent: bool) -> None:
+    def set_isolated(self, *, is_isolated: bool) -> None:
         """Start or stop ignoring the other nodes and the database, for a drill. The lease expires meanwhile."""
-        self.peer_connections.set_silent(is_silent=is_silent)
-        if is_silent:
-            self._database.unmuted.clear()
+        self.peer_connections.set_isolated(is_isolated=is_isolated)
+        if is_isolated:
+            self._database.not_isolated.clear()
         else:
-            self._database.unmuted.set()
+            self._database.not_isolated.set()
 
     async def leave(self) -> None:
         """Step down, let running requests finish, and disconnect from the other nodes. Idempotent."""

@@ -130,11 +130,11 @@ def require_replaceable(
     """
     voters = {peer.node_id: peer for peer in peers if peer.is_voter}
     existing_voter = voters.pop(node_id, None)
-    if existing_voter is None or existing_voter.silence_seconds < replaceable_after_seconds:
+    if existing_voter is None or existing_voter.seconds_since_contact < replaceable_after_seconds:
         raise JoinRejected(
             "a voter with this node ID is in the cluster and responded recently; stop it or remove it first"
         )
-    if sum(peer.silence_seconds < responsive_within_seconds for peer in voters.values()) <= len(voters) // 2:
+    if sum(peer.seconds_since_contact < responsive_within_seconds for peer in voters.values()) <= len(voters) // 2:
         raise JoinRejected("a voter with this node ID is in the cluster, and there is no quorum without it")
 
 

@@ -31,7 +31,7 @@ ABANDON_DELAY_SECONDS: Final = 0.5
 class ConsensusTransport(Protocol):
     """The transport of consensus messages, which shares the cluster port. Its owner starts it once the port is open."""
 
-    is_silent: bool
+    is_isolated: bool
 
     @property
     def protocols(self) -> Iterable[str]:
@@ -82,8 +82,8 @@ class PeerConnections:
         self._incoming: ForwardReceiver | None = None
         self._outgoing: ForwardSender | None = None
         self._credentials: NodeCredentials | None = None
-        self._unmuted = asyncio.Event()
-        self._unmuted.set()
+        self._not_isolated = asyncio.Event()
+        self._not_isolated.set()
 
     @property
     def is_open(self) -> bool:
@@ -131,7 +131,7 @@ class PeerConnections:
             self.reporter.record_heartbeat()
 
     def _handle_notice(self, peer: str, term: int) -> None:
-        if self._unmuted.is_set():
+        if self._not_isolated.is_set():
             self._participant.on_peer_stalled(peer, term)
 
     def disconnect_non_members(self) -> None:
@@ -163,12 +163,12 @@ class PeerConnections:
         """Forward a request; see `ForwardSender.forward`."""
         if self._outgoing is None:
             raise ForwardRejected("this node is not participating in its cluster")
-        if not self._unmuted.is_set():
+        if not self._not_isolated.is_set():
             raise ForwardRejected("cluster traffic is suspended on this node for a drill")
         return await self._outgoing.forward(peer, address, header, payload, timeout_seconds)
 
     async def probe(self, peer: str, address: str, header: Mapping[str, str], timeout_seconds: float) -> bool:
-        """Check whether a peer responds to an empty request, on a new connection. Works while this node is silent."""
+        """Check whether a peer responds to an empty request, on a new connection. Works while this node is isolated."""
         if self._credentials is None:
             return False
         sender = ForwardSender(self._credentials, timeout_seconds)
@@ -180,29 +180,29 @@ class PeerConnections:
             await sender.close()
         return True
 
-    def set_silent(self, *, is_silent: bool) -> None:
+    def set_isolated(self, *, is_isolated: bool) -> None:
         """Start or stop ignoring the other nodes, for a drill.
 
         Connections stay open, so peers notice only through their timeouts, as with a frozen host. Raft messages are
-        dropped; forwarded requests and their responses are delayed until the silence ends.
+        dropped; forwarded requests and their responses are delayed until the isolation ends.
         """
         if self._transport is not None:
-            self._transport.is_silent = is_silent
+            self._transport.is_isolated = is_isolated
         if self.reporter is not None:
-            self.reporter.is_silent = is_silent
-        if is_silent:
-            self._unmuted.clear()
+            self.reporter.is_isolated = is_isolated
+        if is_isolated:
+            self._not_isolated.clear()
         else:
-            self._unmuted.set()
+            self._not_isolated.set()
 
     async def _handle_forwarded(self, request: ForwardedRequest) -> ForwardedResponse:
-        await self._unmuted.wait()
+        await self._not_isolated.wait()
         try:
             response = await self._handler(request)
         except ForwardRejected:
-            await self._unmuted.wait()
+            await self._not_isolated.wait()
             raise
-        await self._unmuted.wait()
+        await self._not_isolated.wait()
         return response
 
     async def close(self, grace_seconds: float = GRACE_SECONDS) -> None:

@@ -86,7 +86,7 @@ _IS_HOLDER_CONNECTED: Final = (
 )
 _LAST_INDEX: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
 _LEADER_ROW: Final = (
-    "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS silence_seconds, "
+    "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS seconds_since_renewal, "
     + _IS_HOLDER_CONNECTED.format(row="l")
     + f" AS is_connected, {_LAST_INDEX} AS last_index, l.format,"
     + " current_setting('synchronous_standby_names') AS standbys"

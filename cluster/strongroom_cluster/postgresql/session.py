@@ -198,7 +198,7 @@ def _parse_leader_row(row: Any) -> LeaderRow:
         row["term"],
         row["holder"],
         row["address"],
-        row["silence_seconds"],
+        row["seconds_since_renewal"],
         row["is_connected"],
         row["last_index"],
         row["format"],

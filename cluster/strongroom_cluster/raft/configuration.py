@@ -179,8 +179,10 @@ class ClusterConfiguration:
         statuses = [PeerStatus(self._context.name, self.is_voter, raft.is_leader, 0.0, last_index)]
         for name, peer in self.progress.items() if raft.is_leader else ():
             if name in members:
-                silence_seconds = current_time - raft.get_last_response_time(name, current_time)
-                statuses.append(PeerStatus(name, name in members.voters, False, silence_seconds, peer.match_index))
+                seconds_since_contact = current_time - raft.get_last_response_time(name, current_time)
+                statuses.append(
+                    PeerStatus(name, name in members.voters, False, seconds_since_contact, peer.match_index)
+                )
         return statuses
 
     def begin_term(self) -> None:

@@ -1,8 +1,8 @@
 """One node's consensus logic. The driver provides the clock, network, disk and event loop.
 
-The driver calls `receive` for each message. On every tick and soon after `wake` it calls `pump`, which runs one
-iteration of the consensus loop. It writes what `take_next_write` returns and then calls `on_synced`. Every method runs
-to completion without blocking.
+The driver calls `receive` for each message. On every tick and soon after `wake` it calls `run_iteration`, the body
+of the consensus loop. It writes what `take_next_write` returns and then calls `on_synced`. Every method runs to
+completion without blocking.
 """
 
 from collections.abc import Callable
@@ -36,7 +36,7 @@ from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS
 
 
 class RaftCore:
-    """Owns and drives the components of one node's consensus. `wake` requests a `pump` from the driver."""
+    """Owns and drives the components of one node's consensus. `wake` makes the driver call `run_iteration`."""
 
     def __init__(self, context: RaftContext, wake: Callable[[], None]) -> None:
         self.name = context.name
@@ -107,9 +107,9 @@ class RaftCore:
 
     @property
     def has_only_entries_to_write(self) -> bool:
-        """Return whether the next journal write is the only pending work, so that the driver can skip the pump."""
+        """Return whether the next journal write is the only pending work, so that the driver can skip the iteration."""
         journal = self.journal
-        is_writable = journal.is_dirty and not journal.is_full  # a pump reports a full disk
+        is_writable = journal.is_dirty and not journal.is_full  # an iteration reports a full disk
         return is_writable and self.is_sole_leader and self.raft.applied_index == journal.durable_index
 
     @property
@@ -197,7 +197,7 @@ class RaftCore:
             self.reads.request_read_index(callback)
 
     def send_read_requests(self) -> None:
-        """Send the messages that pending reads need. `pump` also does this, at ten times the cost."""
+        """Send the messages that pending reads need. `run_iteration` also does this, at ten times the cost."""
         if self.failure is None:
             with self._fail_stop:
                 self.reads.send_requests(now())
@@ -260,7 +260,7 @@ class RaftCore:
 
     # Running
 
-    def pump(self) -> None:
+    def run_iteration(self) -> None:
         """Run the work that is due: elections, commits, applying and replication."""
         if self.failure is not None:
             return
@@ -277,7 +277,7 @@ class RaftCore:
                 self.transfer.end()
                 self.reads.send_requests(current_time)
             self.reads.expire(current_time)
-            self.restore_coordinator.pump(current_time)
+            self.restore_coordinator.run_iteration(current_time)
             applicable_index = min(self.raft.commit_index, self.journal.durable_index)
             if self.raft.applied_index < applicable_index and self.space.may_attempt_write(
                 DiskConsumer.STORE, current_time
@@ -309,10 +309,10 @@ class RaftCore:
             return None
         return journal.take_unwritten() if self.space.may_attempt_write(DiskConsumer.JOURNAL, now()) else None
 
-    def on_synced(self, *, may_skip_pump: bool = False) -> None:
+    def on_synced(self, *, may_skip_iteration: bool = False) -> None:
         """Record and acknowledge a completed journal write, which may be partial if the disk is full.
 
-        With `may_skip_pump`, the driver is not woken if the next step depends on another node.
+        With `may_skip_iteration`, the driver is not woken if the next step depends on another node.
         """
         if self.failure is not None:
             return
@@ -321,11 +321,11 @@ class RaftCore:
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
             self.follower_replication.send_deferred_ack()
             self.catchup.install_if_ready()
-            if not (may_skip_pump and self._is_waiting_for_peers()):
+            if not (may_skip_iteration and self._is_waiting_for_peers()):
                 self.wake()
 
     def _is_waiting_for_peers(self) -> bool:
-        """Return whether a pump would find nothing to write, commit or apply until another node's next message."""
+        """Return whether `run_iteration` has nothing to write, commit or apply until another node's next message."""
         commit_index = self.raft.commit_index
         if self.journal.is_dirty or self.raft.applied_index < commit_index:
             return False

@@ -36,7 +36,7 @@ class JournalWriter:
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
                 self._core.fail(error)
             else:
-                self._core.on_synced(may_skip_pump=True)
+                self._core.on_synced(may_skip_iteration=True)
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
@@ -51,7 +51,7 @@ class JournalWriter:
             self._core.fail(error)
         else:
             self._record_sync_duration(sync_future.result())
-            self._core.on_synced(may_skip_pump=True)
+            self._core.on_synced(may_skip_iteration=True)
 
     def _record_sync_duration(self, seconds: float) -> None:
         self._context.sync_speed.record_sync(seconds)

@@ -323,7 +323,7 @@ class RaftLog(NotifyingLog):
                 self._record_free_space()
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
-            self._pump()
+            self._run_iteration()
             self._proposals.expire(current_time, is_disk_full=self._notifier.is_full or self.core.space.is_full)
             delay = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._tick_handle = self._loop.call_later(delay, self._tick)
@@ -339,13 +339,13 @@ class RaftLog(NotifyingLog):
         if self.core.has_only_entries_to_write:
             self._write_journal()  # which wakes the log again
         else:
-            self._pump()
+            self._run_iteration()
 
-    def _pump(self) -> None:
+    def _run_iteration(self) -> None:
         self._read_batcher.close_batch()
         if not self._is_running:
             return
-        self.core.pump()
+        self.core.run_iteration()
         if self._journal.is_dirty and self.core.is_replicating:
             # The loop sends messages at the end of an iteration. Followers then sync the entries while this node does.
             self._loop.call_soon(self._write_journal)

@@ -18,7 +18,7 @@ class StallTolerance:
         self._timings = context.timings
         self._raft = raft
         self._elections = elections
-        self._pumped_at = now()
+        self._last_iteration_at = now()
         self._last_notice_at = float("-inf")
 
     @property
@@ -50,10 +50,10 @@ class StallTolerance:
         One heartbeat interval of each stall still counts, so that a node that stalls repeatedly still detects failures.
         """
         current_time = now()
-        silence_seconds = current_time - self._pumped_at
-        self._pumped_at = current_time
-        if is_tolerated_stall(silence_seconds) and silence_seconds > self._timings.heartbeat_seconds:
-            stall_seconds = silence_seconds - self._timings.heartbeat_seconds
+        seconds_since_iteration = current_time - self._last_iteration_at
+        self._last_iteration_at = current_time
+        if is_tolerated_stall(seconds_since_iteration) and seconds_since_iteration > self._timings.heartbeat_seconds:
+            stall_seconds = seconds_since_iteration - self._timings.heartbeat_seconds
             self.own_stall_seconds += stall_seconds
             if self._raft.is_leader:
                 self._raft.extend_quorum_timeout(stall_seconds)

@@ -220,9 +220,9 @@ class RaftStore:
         finally:
             stats.forward_seconds.observe(time.perf_counter() - started_at)
 
-    def set_silent(self, *, is_silent: bool) -> None:
+    def set_isolated(self, *, is_isolated: bool) -> None:
         """Start or stop ignoring the other nodes, for a drill."""
-        self.peer_connections.set_silent(is_silent=is_silent)
+        self.peer_connections.set_isolated(is_isolated=is_isolated)
 
     def _on_leader_change(self, leader: str | None) -> None:
         self.peer_connections.report_leader_change()

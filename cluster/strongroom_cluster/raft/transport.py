@@ -92,7 +92,7 @@ class MTLSTransport:
     def __init__(self, name: str, timings: RaftTimings, traffic: dict[str, PeerTraffic] | None = None) -> None:
         self.name = name
         self.traffic: dict[str, PeerTraffic] = {} if traffic is None else traffic
-        self.is_silent = False
+        self.is_isolated = False
         """Whether a drill makes this node drop all messages, in both directions, while its connections stay open."""
         self._timings = timings
         self.rejection_log = RejectionLog()
@@ -141,7 +141,7 @@ class MTLSTransport:
     def send(self, peer: str, message: Message) -> None:
         """Send a message, or drop it if there is no connection or the peer has stopped reading."""
         link = self._links.get(peer)
-        if link is not None and not self.is_silent:
+        if link is not None and not self.is_isolated:
             link.send_message(message)
 
     def set_peers(self, addresses: dict[str, str]) -> None:
@@ -268,7 +268,7 @@ class MTLSTransport:
         """Pass a link's message to the receiver."""
         if type(message) is NotMember:
             self._rejected_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_REDIAL_SECONDS
-        if self._receiver is not None and not self.is_silent:
+        if self._receiver is not None and not self.is_isolated:
             self._receiver.receive(peer, message)
 
 

@@ -6,7 +6,7 @@ link keys and both shares as context.
 
 A message is: version (1) | receiver's public keys (64) | sender's public keys (64) | session ID (32) | nonce (12) |
 ciphertext | tag (16). Everything before the nonce is associated data. Like the signed envelope, a session does not
-detect replays: the tickets and nonces inside the messages do.
+detect replays: the nonces inside the messages do.
 """
 
 from collections import deque

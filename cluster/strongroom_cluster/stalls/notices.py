@@ -23,11 +23,15 @@ STALL_SECONDS_MIN: Final = 2 * HEARTBEAT_INTERVAL_SECONDS
 """The age of the last heartbeat at which notices start: a third of the shortest election timeout."""
 
 
-def is_tolerated_stall(silence_seconds: float) -> bool:
+def is_tolerated_stall(seconds_since_heartbeat: float) -> bool:
     """Return whether an event loop that last ran its timers this long ago is stalled, but not yet for too long."""
-    return STALL_SECONDS_MIN <= silence_seconds <= STALL_SECONDS_MAX + STALL_SECONDS_MIN
+    return STALL_SECONDS_MIN <= seconds_since_heartbeat <= STALL_SECONDS_MAX + STALL_SECONDS_MIN
 
 
-def compute_check_delay(silence_seconds: float) -> float:
+def compute_check_delay(seconds_since_heartbeat: float) -> float:
     """Return how long the reporter may sleep before the next notice can be due."""
-    return STALL_SECONDS_MIN - silence_seconds if silence_seconds < STALL_SECONDS_MIN else HEARTBEAT_INTERVAL_SECONDS
+    return (
+        STALL_SECONDS_MIN - seconds_since_heartbeat
+        if seconds_since_heartbeat < STALL_SECONDS_MIN
+        else HEARTBEAT_INTERVAL_SECONDS
+    )

@@ -1,7 +1,7 @@
 """The stall reporter: a process that sends notices to a node's peers while the node's event loop is busy.
 
 It is a process because a thread could not run while a long call into C holds the interpreter lock. Its arguments are
-two inherited file descriptors: the node's `Pulse`, and the node's `/proc/self/stat`. It reads one line of settings from
+two inherited file descriptors: the node's `SharedHeartbeat` and `/proc/self/stat`. It reads one line of settings from
 standard input, and exits when that is closed. A node may start a reporter of a newer version after a package upgrade,
 so this interface must stay compatible.
 
@@ -21,8 +21,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
+from strongroom_cluster.stalls.heartbeat import SharedHeartbeat
 from strongroom_cluster.stalls.notices import NOTICE, PROTOCOL, compute_check_delay, is_tolerated_stall
-from strongroom_cluster.stalls.pulse import Pulse
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_storage import process_memory
 from strongroom_storage.crypto.secret import SecretBytes
@@ -57,8 +57,8 @@ def is_paused(stat_descriptor: int) -> bool:
 class StallReporter:
     """Sends notices to peers, on one thread for each, so that an unreachable peer delays no other."""
 
-    def __init__(self, pulse: Pulse, stat_descriptor: int, credentials: NodeCredentials) -> None:
-        self._pulse = pulse
+    def __init__(self, heartbeat: SharedHeartbeat, stat_descriptor: int, credentials: NodeCredentials) -> None:
+        self._heartbeat = heartbeat
         self._stat_descriptor = stat_descriptor
         self._context = create_tls_context(credentials, is_server=False, protocols=(PROTOCOL, _FALLBACK_PROTOCOL))
 
@@ -91,15 +91,15 @@ class StallReporter:
         close_poller = select.poll()
         close_poller.register(connection, select.POLLIN)
         while True:
-            silence_seconds = self._pulse.silence_seconds
-            term = self._pulse.term
-            if term and is_tolerated_stall(silence_seconds) and not is_paused(self._stat_descriptor):
+            seconds_since_heartbeat = self._heartbeat.seconds_since_heartbeat
+            term = self._heartbeat.term
+            if term and is_tolerated_stall(seconds_since_heartbeat) and not is_paused(self._stat_descriptor):
                 connection.sendall(NOTICE.pack(term))
-            if close_poller.poll(compute_check_delay(silence_seconds) * 1000):
+            if close_poller.poll(compute_check_delay(seconds_since_heartbeat) * 1000):
                 return
 
 
-def main(pulse_descriptor: int, stat_descriptor: int) -> None:
+def main(heartbeat_descriptor: int, stat_descriptor: int) -> None:
     """Run a reporter until its node closes standard input or exits."""
     for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(signal_number, signal.SIG_IGN)  # signals often reach all processes of a service at once
@@ -109,7 +109,7 @@ def main(pulse_descriptor: int, stat_descriptor: int) -> None:
     settings = json.loads(sys.stdin.buffer.readline())
     key = SecretBytes(settings["key"].encode())
     credentials = NodeCredentials(settings["certificate"].encode(), key, settings["trusted"].encode())
-    reporter = StallReporter(Pulse(pulse_descriptor), stat_descriptor, credentials)
+    reporter = StallReporter(SharedHeartbeat(heartbeat_descriptor), stat_descriptor, credentials)
     for address in settings["addresses"]:
         threading.Thread(target=reporter.report_to, args=(address,), daemon=True).start()
     sys.stdin.buffer.read()

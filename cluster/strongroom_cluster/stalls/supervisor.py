@@ -12,8 +12,8 @@ from typing import Final, Protocol
 import structlog
 
 from strongroom_cluster.stalls import reporter
+from strongroom_cluster.stalls.heartbeat import SharedHeartbeat
 from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS
-from strongroom_cluster.stalls.pulse import Pulse
 from strongroom_cluster.tls.credentials import NodeCredentials
 
 _log = structlog.get_logger("strongroom.stalls")
@@ -46,14 +46,14 @@ class ReporterSupervisor:
     """Runs the stall reporter between `start` and `close`. A change of peers or credentials restarts it."""
 
     def __init__(self, participant: StallParticipant, credentials: NodeCredentials) -> None:
-        self.is_silent = False
+        self.is_isolated = False
         """Whether a drill suppresses the notices."""
         self._participant = participant
         self._credentials = credentials
         self._settings: tuple[NodeCredentials, frozenset[str]] | None = None  # of the running reporter
         self._process: subprocess.Popen[bytes] | None = None
         self._stdin_socket: socket.socket | None = None  # the reporter exits when this is closed
-        self._pulse: Pulse | None = None
+        self._heartbeat: SharedHeartbeat | None = None
         self._heartbeat_handle: asyncio.TimerHandle | None = None
         self._check_handle: asyncio.TimerHandle | None = None
 
@@ -72,8 +72,8 @@ class ReporterSupervisor:
 
     def record_heartbeat(self) -> None:
         """Send the reporter a heartbeat. Also call this when the role changes, since a stall may follow."""
-        if self._pulse is not None:
-            self._pulse.record_heartbeat(0 if self.is_silent else self._participant.stall_term)
+        if self._heartbeat is not None:
+            self._heartbeat.record_heartbeat(0 if self.is_isolated else self._participant.stall_term)
 
     def close(self) -> None:
         """Stop the reporter. Idempotent."""
@@ -102,7 +102,7 @@ class ReporterSupervisor:
             self._settings = (self._credentials, addresses)
 
     def _start_reporter(self, addresses: frozenset[str]) -> None:
-        self._pulse = Pulse.create()
+        self._heartbeat = SharedHeartbeat.create()
         with ExitStack() as stack:
             # Opened here, because `hidepid` hides a process without core dumps from its own children too.
             stat_descriptor = os.open("/proc/self/stat", os.O_RDONLY)
@@ -110,7 +110,7 @@ class ReporterSupervisor:
             # Not a pipe, which other processes of this user could open through /proc while the reporter starts.
             self._stdin_socket, child_socket = socket.socketpair()
             stack.enter_context(child_socket)
-            inherited = (self._pulse.descriptor, stat_descriptor)
+            inherited = (self._heartbeat.descriptor, stat_descriptor)
             self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, a constant and numbers
                 (sys.executable, "-P", "-m", reporter.__name__, *map(str, inherited)),
                 stdin=child_socket.fileno(),
@@ -131,7 +131,7 @@ class ReporterSupervisor:
         if self._process is not None:
             self._process.kill()
             self._process.wait()
-        for resource in (self._stdin_socket, self._pulse):
+        for resource in (self._stdin_socket, self._heartbeat):
             if resource is not None:
                 resource.close()
-        self._settings = self._process = self._stdin_socket = self._pulse = None
+        self._settings = self._process = self._stdin_socket = self._heartbeat = None

@@ -171,7 +171,7 @@ class ServerConfig:
     seven, and none on two cores."""
 
 
-TOP_LEVEL_READERS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = collect_readers(ServerConfig)
+SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = collect_readers(ServerConfig)
 """Readers for the top-level keys that are not blocks."""
 
 

@@ -7,7 +7,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.store import TokenStore
@@ -88,10 +88,11 @@ class ACLResolver:
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return await self._policies.precompile((*entry.policies, *identity_policies), context)
 
-    async def load_spelling(self, acl: ACL, spelling: Spelling) -> ACL:
-        """Return `acl.with_spelling(spelling)`, yielding to other requests while a slow compilation runs."""
-        for layer_acl, qualified_spelling in acl.list_slow_spellings(spelling):
-            layer_acl.add_spelling(
-                qualified_spelling, await self._policies.offload(layer_acl.compile_spelling, qualified_spelling)
+    async def load_canonical_acl(self, acl: ACL, canonicalizer: PathCanonicalizer) -> ACL:
+        """Return `acl.with_canonical_names(canonicalizer)`, and run a slow compilation in a thread."""
+        for layer_acl, qualified_canonicalizer in acl.list_slow_compilations(canonicalizer):
+            layer_acl.cache_canonical_acl(
+                qualified_canonicalizer,
+                await self._policies.offload(layer_acl.compile_canonical, qualified_canonicalizer),
             )
-        return acl.with_spelling(spelling)
+        return acl.with_canonical_names(canonicalizer)

@@ -219,10 +219,10 @@ class Pipeline:
             acl = await self._components.acl_resolver.load_acl(entry, request.identity_policies)
             path = request.path
         if route is not None and declaration is not None and id(declaration) in route.named_paths:
-            spelling = route.find_spelling(declaration)
-            if spelling is not None:
-                acl = await self._components.acl_resolver.load_spelling(acl, spelling)
-                path = spelling.canonicalize(path)
+            canonicalizer = route.find_canonicalizer(declaration)
+            if canonicalizer is not None:
+                acl = await self._components.acl_resolver.load_canonical_acl(acl, canonicalizer)
+                path = canonicalizer.canonicalize(path)
         decision: Decision = acl.check(
             request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
         )
@@ -379,8 +379,8 @@ async def read_body(request: Request) -> None:
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_authenticated = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
         media_types = _NO_MEDIA_TYPES if declaration is None else declaration.bodies
-        is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_authenticated=is_authenticated)
-        request.data = {} if is_raw else await deferred_body.read(is_authenticated=is_authenticated)
+        is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_known=is_authenticated)
+        request.data = {} if is_raw else await deferred_body.read(is_known=is_authenticated)
         request.unread = None
 
 

@@ -63,7 +63,7 @@ class CoreTokenSupport:
         access = ChildTokenAccess(
             await resolver.load_acl(child, identity_policies),
             has_entity=bool(child.entity_id),
-            has_spellings=lambda path: self._router.find_spelling(path) is not None,
+            has_canonicalizer=lambda path: self._router.find_canonicalizer(path) is not None,
             is_in_child_namespace=self._mounts.is_in_child_namespace,
         )
         for policy, pattern in acl.list_conditional_patterns():

@@ -41,7 +41,7 @@ The previous active node may still be finishing a change that it started. See `s
 """
 
 HOLD_RECHECK_SECONDS: Final = 60.0
-"""The interval between visits of a namespace with paused work while the cluster is on hold.
+"""The interval at which a namespace with paused work is checked while the cluster is on hold.
 
 It bounds the delay of that work if the cluster's activation is interrupted.
 """

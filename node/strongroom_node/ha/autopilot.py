@@ -99,7 +99,7 @@ class Autopilot:
                 peer.node_id,
                 peer.is_voter,
                 peer.is_leader,
-                peer.silence_seconds,
+                peer.seconds_since_contact,
                 peer.last_index,
                 may_vote=not self._roster.find(peer.node_id).non_voter,
             )
@@ -125,14 +125,14 @@ class Autopilot:
         record = self._roster.find(peer.node_id)
         status = "leader" if peer.is_leader else "voter" if peer.is_voter else "non-voter"
         stable_since = self._now() - (self._monotonic() - health.changed_at)
-        is_alive = peer.silence_seconds <= self.config().last_contact_seconds_max
+        is_alive = peer.seconds_since_contact <= self.config().last_contact_seconds_max
         return {
             "id": peer.node_id,
             "name": peer.node_id,
             "address": self._log.members.addresses.get(peer.node_id, ""),
             "node_status": "alive" if is_alive else "failed",
             "node_type": "voter" if peer.may_vote else "non-voter",
-            "last_contact": "0s" if peer.is_leader else f"{peer.silence_seconds * 1000:.3f}ms",
+            "last_contact": "0s" if peer.is_leader else f"{peer.seconds_since_contact * 1000:.3f}ms",
             "last_term": self._log.core.raft.term,
             "last_index": peer.last_index,
             "healthy": health.is_healthy,

@@ -303,8 +303,8 @@ class RaftCluster(ClusterComponents):
         for node_id, address in sorted(self.log.members.addresses.items()):
             record = self.roster.find(node_id)
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
-            silence_seconds = None if node_id == self.node_info.node_id else self.roster.silence_seconds(node_id)
-            last_echo_at = None if silence_seconds is None else self._now() - silence_seconds
+            echo_age_seconds = None if node_id == self.node_info.node_id else self.roster.measure_echo_age(node_id)
+            last_echo_at = None if echo_age_seconds is None else self._now() - echo_age_seconds
             node = format_node(record, last_echo_at, is_active=node_id == self.log.leader)
             node_entries.append({**node, "node_id": node_id, **self.describe_status(node_id)})
         return node_entries

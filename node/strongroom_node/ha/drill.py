@@ -1,4 +1,4 @@
-"""Runs failover drills: the active node steps down or goes silent, and recovers without help from the caller."""
+"""Runs failover drills: the active node steps down or isolates itself, and recovers without help from the caller."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -245,11 +245,11 @@ class Drills:
                 return str(error)
             return ""
         _log.warning("node suspends cluster traffic for a drill", seconds=record.seconds)
-        self._cluster.store.set_silent(is_silent=True)
+        self._cluster.store.set_isolated(is_isolated=True)
         try:
             return await self._watch_standbys(standbys, record.seconds)
         finally:
-            self._cluster.store.set_silent(is_silent=False)
+            self._cluster.store.set_isolated(is_isolated=False)
 
     async def _watch_standbys(self, standbys: Mapping[str, str], duration_seconds: float) -> str:
         """Wait for `duration_seconds`, or return the reason as soon as a standby fails."""

@@ -137,7 +137,7 @@ class Roster:
             tx.delete(node_id)
         await tx.commit()
 
-    def silence_seconds(self, node_id: str) -> float | None:
+    def measure_echo_age(self, node_id: str) -> float | None:
         """Return the time since a node's last echo, or None if it has sent none since this node became active."""
         last_echo_at = self._echo_times.get(node_id)
         return None if last_echo_at is None else self._monotonic() - last_echo_at

@@ -32,24 +32,24 @@ class DeferredBody:
         self._content_type = content_type
         self._limits = limits
 
-    def is_one_of(self, media_types: frozenset[str], *, is_authenticated: bool) -> bool:
+    def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
         """Return whether the body has one of `media_types`.
 
         Raises RequestTooLarge for a large, unauthenticated body.
         """
         if self._content_type.partition(";")[0].strip().lower() not in media_types:
             return False
-        if not is_authenticated and len(self._body) > UNAUTHENTICATED_BYTES_MAX:
+        if not is_known and len(self._body) > UNAUTHENTICATED_BYTES_MAX:
             raise RequestTooLarge(BODY_TOO_LARGE)
         return True
 
-    async def read(self, *, is_authenticated: bool) -> dict[str, Any]:
+    async def read(self, *, is_known: bool) -> dict[str, Any]:
         """Decode the body. An unauthenticated body must be small. Raises BadRequest or RequestTooLarge."""
-        decoded = decode_short_object(self._body, self._limits) if is_authenticated else None
+        decoded = decode_short_object(self._body, self._limits) if is_known else None
         if decoded is not None:
             return decoded
         try:
-            if not is_authenticated:
+            if not is_known:
                 return decode_small_body(self._body, self._content_type)
             await self._check_limits()
             return decode_checked_body(self._body, self._content_type)

@@ -59,7 +59,7 @@ def encode_name(name: str) -> str:
 def lowercase_name(text: str) -> str:
     """Lowercase a name, except for letters that would then collide with other letters, such as the Kelvin sign.
 
-    For names in paths, where such letters may be treated as equal, use `sdk.names.spelling.fold_name`.
+    For names in paths, where such letters may be treated as equal, use `sdk.names.canonical.fold_name`.
     """
     return text.lower() if text.isascii() else "".join([_lowercase_character(character) for character in text])
 

@@ -13,7 +13,7 @@ from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.sdk.fields import Field
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.request import Operation, Request
 
@@ -31,9 +31,9 @@ class ACLLayer(NamedTuple):
     prefix: str
     acl: ACL
 
-    def qualify_spelling(self, spelling: Spelling) -> Spelling:
-        """Return the spelling with `prefix` added, so that it applies to the paths in this layer's policies."""
-        return spelling.with_mount(self.prefix)._replace(mount=self.prefix + spelling.mount)
+    def qualify_canonicalizer(self, canonicalizer: PathCanonicalizer) -> PathCanonicalizer:
+        """Return the canonicalizer with `prefix` added, so that it applies to the paths in this layer's policies."""
+        return canonicalizer.with_mount(self.prefix)._replace(mount=self.prefix + canonicalizer.mount)
 
 
 class NestedACL(ACL):
@@ -63,21 +63,22 @@ class NestedACL(ACL):
         """Return whether any rule has a control group or MFA methods."""
         return self._has_conditions
 
-    def with_spelling(self, spelling: Spelling) -> ACL:
-        """Return an ACL for paths with a name that has several spellings; check it with the full canonical path."""
+    def with_canonical_names(self, canonicalizer: PathCanonicalizer) -> ACL:
+        """Return an ACL whose rules have canonical names. Check it with the full canonical path."""
         return NestedACL(
             tuple(
-                layer._replace(acl=layer.acl.with_spelling(layer.qualify_spelling(spelling))) for layer in self.layers
+                layer._replace(acl=layer.acl.with_canonical_names(layer.qualify_canonicalizer(canonicalizer)))
+                for layer in self.layers
             ),
             self._caller_paths,
         )
 
-    def list_slow_spellings(self, spelling: Spelling) -> list[tuple[ACL, Spelling]]:
-        """Return what `with_spelling` would compile, if that is too slow for the event loop."""
+    def list_slow_compilations(self, canonicalizer: PathCanonicalizer) -> list[tuple[ACL, PathCanonicalizer]]:
+        """Return what `with_canonical_names` would compile, if that is too slow for the event loop."""
         return [
-            slow_spelling
+            compilation
             for layer in self.layers
-            for slow_spelling in layer.acl.list_slow_spellings(layer.qualify_spelling(spelling))
+            for compilation in layer.acl.list_slow_compilations(layer.qualify_canonicalizer(canonicalizer))
         ]
 
     def check(

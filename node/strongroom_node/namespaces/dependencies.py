@@ -36,7 +36,7 @@ class TreeDependencies:
         self.child_names = tree.store.get_child_names_view(self.namespace.id)
         self.descendants = Descendants(tree, lineage)
         self.schedule_expiration: Callable[[], None] | None = (
-            None if self.namespace.is_root else partial(tree.scheduler.request_visit, self.namespace.id)
+            None if self.namespace.is_root else partial(tree.scheduler.request_job, self.namespace.id)
         )
 
     def open_ancestor(self, ancestor: Namespace) -> Components:

@@ -195,7 +195,7 @@ class Ledger:
             self._put_entry(tx.at(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
-        """Reschedule to now all work that was scheduled while the clock was ahead. Its visit sets a new due time."""
+        """Reschedule to now all work that was scheduled while the clock was ahead. Its job sets a new due time."""
         async for key, _seconds_ahead in iter_entries_from_future(self._due_index, "", self._now()):
             namespace_id, _, kind = parse_due_key(key)[1].partition("/")
             with self._due_index.transaction() as tx:
@@ -204,7 +204,7 @@ class Ledger:
             await tx.commit()
 
     async def advance_due_times(self, seconds: float) -> None:
-        """Reschedule to now all work that is due within `seconds`. Its visit sets a new due time."""
+        """Reschedule to now all work that is due within `seconds`. The scheduler's job sets a new due time."""
         now = self._now()
         after = build_due_key(now, "~")
         end = build_due_key(now + seconds, "~")

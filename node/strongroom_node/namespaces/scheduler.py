@@ -1,6 +1,6 @@
 """Runs the scheduled work of all namespaces other than root, on the active node.
 
-A visit opens one namespace, runs its due work, and stores the next due time. An idle namespace is never opened. Visits
+A job opens one namespace, runs its due work, and stores the next due time. An idle namespace is never opened. Jobs
 run concurrently and share the pacer of all lease work, so a tenant with many due leases gets only its share.
 """
 
@@ -25,11 +25,11 @@ from strongroom_storage.errors import StorageError
 if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
-VISITS_MAX: Final = 256
-"""Limit on concurrent visits. A visit may wait up to a minute for an unresponsive external system."""
+JOBS_MAX: Final = 256
+"""Limit on concurrent jobs. A job may wait up to a minute for an unresponsive external system."""
 
 PAGE_SIZE: Final = 32
-"""Number of due index entries that `start_due_visits` reads at once, besides those of running visits."""
+"""Number of due index entries that `start_due_jobs` reads at once, besides those of running jobs."""
 
 STORAGE_RETRY_SECONDS: Final = 1.0
 FAILURE_RETRY_SECONDS: Final = 60.0
@@ -38,12 +38,12 @@ _log = structlog.get_logger("expiration")
 
 
 class NamespaceScheduler:
-    """Starts a visit for each due entry of the ledger."""
+    """Starts a job for each due entry of the ledger."""
 
     def __init__(self, tree: "NamespaceTree") -> None:
         self._tree, self._store, self._ledger, self._now = tree, tree.store, tree.ledger, tree.node.now
-        self._visits = BackgroundTasks()
-        self._running_visits: set[tuple[str, WorkKind]] = set()
+        self._jobs = BackgroundTasks()
+        self._running_jobs: set[tuple[str, WorkKind]] = set()
         self._requested_ids: set[str] = set()
         self._wake = asyncio.Event()
         self._sleeps_until = math.inf
@@ -52,7 +52,7 @@ class NamespaceScheduler:
         self._ledger.add_due_listener(self._on_due)
 
     async def run(self) -> None:
-        """Start due visits until canceled. Cancellation loses no work, because unfinished work stays due."""
+        """Start due jobs until canceled. Cancellation loses no work, because unfinished work stays due."""
         self._active_since = self._tree.node.monotonic()
         self._clock_steps.reset()
         try:
@@ -60,7 +60,7 @@ class NamespaceScheduler:
                 self._wake.clear()
                 self._sleeps_until = math.inf
                 try:
-                    next_due_time = await self.start_due_visits()
+                    next_due_time = await self.start_due_jobs()
                 except StorageError as error:
                     _log.warning("namespace scheduler failed; retrying", error=type(error).__name__)
                     await asyncio.sleep(STORAGE_RETRY_SECONDS)
@@ -70,11 +70,11 @@ class NamespaceScheduler:
                     async with asyncio.timeout(min(IDLE_SECONDS_MAX, next_due_time - self._now())):
                         await self._wake.wait()
         finally:
-            await self._visits.stop()
-            self._running_visits.clear()
+            await self._jobs.stop()
+            self._running_jobs.clear()
 
-    def request_visit(self, namespace_id: str) -> None:
-        """Schedule a visit for work that is queued only in memory and not in the due index, such as a tidy."""
+    def request_job(self, namespace_id: str) -> None:
+        """Schedule a job for work that is queued only in memory and not in the due index, such as a tidy."""
         self._requested_ids.add(namespace_id)
         self._wake.set()
 
@@ -82,40 +82,40 @@ class NamespaceScheduler:
         if due_time < self._sleeps_until:
             self._wake.set()
 
-    async def start_due_visits(self) -> float:
-        """Start the visits that are due, one per slot of the pacer. Return when the next one is due."""
+    async def start_due_jobs(self) -> float:
+        """Start the jobs that are due, one per slot of the pacer. Return when the next one is due."""
         if not self._store.is_in_use:
             return math.inf
         if self._clock_steps.needs_correction():
             await self._ledger.correct_due_times()
             self._clock_steps.mark_corrected()
         for namespace_id in list(self._requested_ids):
-            if self._start_visit(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
+            if self._start_job(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
                 self._requested_ids.remove(namespace_id)
-        limit = len(self._running_visits) + PAGE_SIZE
+        limit = len(self._running_jobs) + PAGE_SIZE
         with self._store.transaction() as tx:  # sees an entry whose commit is still in flight
             due_entries = self._ledger.list_due(tx, limit)
         for work in due_entries:
             if work.due_time > self._now():
                 return work.due_time
-            if len(self._running_visits) < VISITS_MAX and self._start_visit(work):
+            if len(self._running_jobs) < JOBS_MAX and self._start_job(work):
                 await self._tree.node.lease_pacer.wait_for_slot()
-        # The end of a visit wakes the scheduler. More may be due before that, if the list was truncated.
-        has_more = len(self._running_visits) < VISITS_MAX and len(due_entries) == limit
+        # The end of a job wakes the scheduler. More may be due before that, if the list was truncated.
+        has_more = len(self._running_jobs) < JOBS_MAX and len(due_entries) == limit
         return self._now() if has_more else math.inf
 
-    def _start_visit(self, work: DueWork) -> bool:
-        if (work.namespace_id, work.kind) in self._running_visits:
+    def _start_job(self, work: DueWork) -> bool:
+        if (work.namespace_id, work.kind) in self._running_jobs:
             return False
-        self._running_visits.add((work.namespace_id, work.kind))
-        self._visits.spawn(f"namespace {work.namespace_id} {work.kind}", self._run_visit(work))
+        self._running_jobs.add((work.namespace_id, work.kind))
+        self._jobs.spawn(f"namespace {work.namespace_id} {work.kind}", self._run_job(work))
         return True
 
-    async def _run_visit(self, work: DueWork) -> None:
-        CURRENT_NAMESPACE_ID.set(work.namespace_id)  # each visit is a task of its own
+    async def _run_job(self, work: DueWork) -> None:
+        CURRENT_NAMESPACE_ID.set(work.namespace_id)  # each job is a task of its own
         try:
             try:
-                await self._visit(work)
+                await self._do_work(work)
             except Exception as error:  # one namespace's failure must not affect the others
                 if is_fatal_error(error):
                     raise
@@ -127,12 +127,12 @@ class NamespaceScheduler:
             _log.warning("namespace scheduler failed; retrying", error=type(error).__name__)
             await asyncio.sleep(STORAGE_RETRY_SECONDS)
         finally:
-            self._running_visits.discard((work.namespace_id, work.kind))
+            self._running_jobs.discard((work.namespace_id, work.kind))
             self._wake.set()
 
-    async def _visit(self, work: DueWork) -> None:
+    async def _do_work(self, work: DueWork) -> None:
         if work.key and not self._ledger.is_scheduled(work):
-            return  # an earlier visit completed the work while the scheduler waited for the pacer
+            return  # an earlier job completed the work while the scheduler waited for the pacer
         record = self._store.get(work.namespace_id)
         if record is None:
             await self._postpone(work)
@@ -163,7 +163,7 @@ class NamespaceScheduler:
             now = self._now()
             if current_record is None:
                 return math.inf
-            # A namespace with more work goes to the end of the queue, and nearby expiries share a visit.
+            # A namespace with more work goes to the end of the queue, and nearby expiries share a job.
             due = worker.find_next_due(tx, with_tasks=not current_record.tainted)
             due = now if due <= now else max(due, now + SCAN_INTERVAL_SECONDS_MIN)
             if current_record.tainted:

@@ -30,7 +30,7 @@ from strongroom_node.policy.segments import EXACT, RuleMatch
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.request import LISTS, Operation
 
 ROOT_POLICY: Final = "root"
@@ -61,8 +61,8 @@ class ACL:
     """
 
     __slots__ = (
-        "_acls_by_spelling",
         "_can_use_fast_path",
+        "_canonical_acls",
         "_conditional_acls",
         "_denials",
         "_exact",
@@ -94,9 +94,9 @@ class ACL:
         self._can_use_fast_path = not (denials or conditional)
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
-        self._acls_by_spelling: dict[Spelling, ACL] = {}
+        self._canonical_acls: dict[PathCanonicalizer, ACL] = {}
         self.on_growth: Callable[[int], None] | None = None
-        """Called with the size in bytes of each newly compiled spelling. Set by the cache that holds this ACL."""
+        """Called with the size in bytes of each newly compiled canonical ACL. Set by the cache that holds this ACL."""
 
     @property
     def own_bytes(self) -> int:
@@ -120,40 +120,45 @@ class ACL:
         """Return the estimated memory of all rules."""
         return self._shared.size_bytes + self.own_bytes
 
-    def with_spelling(self, spelling: Spelling) -> "ACL":
-        """Return an ACL for paths with a name that has several spellings; check it with the full canonical path.
+    def with_canonical_names(self, canonicalizer: PathCanonicalizer) -> "ACL":
+        """Return an ACL whose rules have canonical names. Check it with the full canonical path.
 
-        The first call for a spelling compiles rules. Prefer `ACLResolver.load_spelling` on the event loop.
+        The first call for a canonicalizer compiles rules. Prefer `ACLResolver.load_canonical_acl` on the event loop.
         """
-        acl = self._acls_by_spelling.get(spelling)
+        acl = self._canonical_acls.get(canonicalizer)
         if acl is not None:
             return acl
         if self.is_root or self._shared is _EMPTY_TABLE:
             return self
-        return self.add_spelling(spelling, self.compile_spelling(spelling))
+        return self.cache_canonical_acl(canonicalizer, self.compile_canonical(canonicalizer))
 
-    def list_slow_spellings(self, spelling: Spelling) -> list[tuple["ACL", Spelling]]:
-        """Return the ACLs and spellings that `with_spelling` would compile too slowly for the event loop."""
-        if spelling in self._acls_by_spelling:
+    def list_slow_compilations(self, canonicalizer: PathCanonicalizer) -> list[tuple["ACL", PathCanonicalizer]]:
+        """Return the ACLs and canonicalizers whose compilation would block the event loop for too long."""
+        if canonicalizer in self._canonical_acls:
             return []
-        size_bytes = self.own_bytes if spelling in self._shared.spellings else self.size_bytes
-        return [(self, spelling)] if size_bytes > INLINE_COMPILE_BYTES_MAX else []
+        size_bytes = self.own_bytes if canonicalizer in self._shared.canonical_tables else self.size_bytes
+        return [(self, canonicalizer)] if size_bytes > INLINE_COMPILE_BYTES_MAX else []
 
-    def compile_spelling(self, spelling: Spelling) -> "ACL":
-        """Compile the ACL for a spelling without caching anything, so that a thread can do it."""
-        shared = self._shared.spellings.get(spelling) or self._shared.compile_spelling(spelling).index_conditions()
-        own = self._own if self._own is _EMPTY_TABLE else self._own.compile_spelling(spelling, shared)
-        denials = (WildcardDenial(spelling.canonicalize(denial.pattern), denial.expires_at) for denial in self._denials)
+    def compile_canonical(self, canonicalizer: PathCanonicalizer) -> "ACL":
+        """Compile the ACL with canonical names without caching anything, so that a thread can do it."""
+        shared = (
+            self._shared.canonical_tables.get(canonicalizer)
+            or self._shared.compile_canonical(canonicalizer).index_conditions()
+        )
+        own = self._own if self._own is _EMPTY_TABLE else self._own.compile_canonical(canonicalizer, shared)
+        denials = (
+            WildcardDenial(canonicalizer.canonicalize(denial.pattern), denial.expires_at) for denial in self._denials
+        )
         return _build_acl(shared, own, tuple(denials))
 
-    def add_spelling(self, spelling: Spelling, acl: "ACL") -> "ACL":
-        """Cache the result of `compile_spelling`, and return it."""
+    def cache_canonical_acl(self, canonicalizer: PathCanonicalizer, acl: "ACL") -> "ACL":
+        """Cache the result of `compile_canonical`, and return it."""
         shared = acl._shared  # noqa: SLF001 -- same class
         if self.on_growth is not None:
-            is_shared = self._shared.spellings.get(spelling) is shared
+            is_shared = self._shared.canonical_tables.get(canonicalizer) is shared
             self.on_growth(acl.own_bytes if is_shared else acl.size_bytes)
-        self._shared.spellings.setdefault(spelling, shared)
-        self._acls_by_spelling[spelling] = acl
+        self._shared.canonical_tables.setdefault(canonicalizer, shared)
+        self._canonical_acls[canonicalizer] = acl
         return acl
 
     def check(
@@ -328,10 +333,10 @@ class PolicySet:
         """Estimate the memory of the policies and of the rules that all callers share."""
         return _ACL_BYTES + self._parsed_bytes + (0 if self._shared is None else self._shared.size_bytes)
 
-    def clear_spellings(self) -> None:
-        """Discard the shared rules that were compiled for other spellings."""
+    def clear_canonical_tables(self) -> None:
+        """Discard the shared rules that were compiled with canonical names."""
         if self._shared is not None:
-            self._shared.spellings.clear()
+            self._shared.canonical_tables.clear()
 
     def compile_acl(self, identity: IdentityContext | None, now: float) -> ACL:
         """Return a caller's ACL at `now` (Unix seconds). Combined with other policies, `root` grants nothing."""

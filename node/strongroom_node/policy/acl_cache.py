@@ -20,7 +20,7 @@ LOOKUPS_BYTES_MAX: Final = 64 << 20
 """The budget for lookups that are cheap to repeat: which of a token's policies exist, and the ACLs of guests."""
 
 DERIVED_BYTES_MIN: Final = 48 << 20
-"""The minimum budget for one policy set's per-caller and per-spelling ACLs: 10,000 entities with `default`."""
+"""The minimum budget for one policy set's per-caller and canonical ACLs: 10,000 entities with `default`."""
 
 INLINE_CHARACTERS_MAX: Final = 16 << 10
 """Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
@@ -78,7 +78,7 @@ class _CachedSet:
         self.acls: dict[str, tuple[IdentityContext | None, ACL]] = {}
         """Each caller's identity and ACL, by entity ID. The key is "" if the rules do not depend on the caller."""
         self.derived_bytes = 0
-        """The memory of `acls` and of the tables for other spellings."""
+        """The memory of `acls` and of the tables with canonical names."""
 
 
 class ACLCache:
@@ -190,12 +190,12 @@ class ACLCache:
             self._charge_set(cached, size_bytes)
 
     def _charge_set(self, cached: _CachedSet, added_bytes: int) -> None:
-        """Cache a set at its new size. Evict its per-caller and per-spelling ACLs if they exceed their limit."""
+        """Cache a set at its new size. Evict its per-caller and canonical ACLs if they exceed their limit."""
         base_bytes = cached.policy_set.estimate_bytes()
         cached.derived_bytes += added_bytes
         if cached.derived_bytes > max(DERIVED_BYTES_MIN, 2 * base_bytes) + added_bytes:
             cached.acls.clear()
-            cached.policy_set.clear_spellings()
+            cached.policy_set.clear_canonical_tables()
             cached.derived_bytes = added_bytes
         self._budgets.policy_sets.put(self._sets, cached.names, cached, base_bytes + cached.derived_bytes, self._tenant)
 

@@ -18,7 +18,7 @@ from strongroom_node.policy.suggestion import format_rule, is_literal_pattern
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
 from strongroom_node.sdk.fields import Field
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.sdk.request import Operation
 
@@ -47,8 +47,8 @@ class Reason(StrEnum):
 class Query:
     """A request to explain. It is allowed if all `operations` are: a write may turn out to be a create or an update.
 
-    `path` is the full path below `/v1/`, with a trailing slash for LIST and SCAN. `fields`, `needs_sudo` and `spelling`
-    come from the path's declaration.
+    `path` is the full path below `/v1/`, with a trailing slash for LIST and SCAN. `fields`, `needs_sudo` and
+    `canonicalizer` come from the path's declaration.
     """
 
     operations: tuple[Operation, ...]
@@ -57,11 +57,11 @@ class Query:
     wrap_ttl: float = 0.0
     fields: Mapping[str, Field] = field(default_factory=dict, repr=False)
     needs_sudo: bool = False
-    spelling: Spelling | None = None
+    canonicalizer: PathCanonicalizer | None = None
 
     def canonicalize(self, pattern: str) -> str:
         """Return the form of a path or pattern that the ACL compares."""
-        return pattern if self.spelling is None else self.spelling.canonicalize(pattern)
+        return pattern if self.canonicalizer is None else self.canonicalizer.canonicalize(pattern)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ def is_allowed(acl: ACL, query: Query, operation: Operation) -> bool:
 
 def decide(acl: ACL, query: Query, operation: Operation) -> Decision:
     """Decide one operation of a query as the request pipeline does, including its need for `sudo`."""
-    acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
     path, wrap_ttl = query.canonicalize(query.path), query.wrap_ttl
     decision = acl.check(operation, path, query.parameters, wrap_ttl, wrap_ttl > 0, query.fields)
     return decision if decision.sudo or not query.needs_sudo else Decision(allowed=False)
@@ -131,7 +131,7 @@ def explain(
     acl = acl or compile_policies(policies, now, identity)
     if acl.is_root:
         return Explanation(Reason.ROOT)
-    canonical_acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    canonical_acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
     permission = canonical_acl.find_permission(query.operations[0], query.canonicalize(query.path))
     matching_rules, expired, unrendered = _classify_rules(policies, query, identity, now)
     rules = tuple(resolved for resolved in matching_rules if _is_deciding(resolved, permission))

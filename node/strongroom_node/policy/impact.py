@@ -26,7 +26,7 @@ def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> b
     """
     if acl.is_root:
         return True
-    acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
     permission = acl.find_permission(operation, query.canonicalize(query.path))
     required = capability.REQUIRED[operation] | (capability.SUDO if query.needs_sudo else 0)
     if permission is None or permission.bits & required != required:
@@ -44,7 +44,7 @@ def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> b
 
 def find_conditions(acl: ACL, query: Query, operation: Operation) -> tuple[tuple[ControlGroup, ...], tuple[str, ...]]:
     """Return the control groups and MFA methods of one operation of a query."""
-    acl = acl if query.spelling is None else acl.with_spelling(query.spelling)
+    acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
     return acl.find_conditions(operation, query.canonicalize(query.path))
 
 

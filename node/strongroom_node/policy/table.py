@@ -7,7 +7,7 @@ from typing import Any, Final
 from strongroom_node.policy.permission import Permission
 from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.policy.segments import RuleMatch, SegmentRules
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 
 _DEFAULT_POLICY: Final = "default"
 
@@ -29,12 +29,12 @@ class RuleTable:
         "_patterns",
         "_prefixes",
         "_segments",
+        "canonical_tables",
         "conditional",
         "exact",
         "expires_at",
         "rules",
         "size_bytes",
-        "spellings",
     )
 
     def __init__(self, rules: Iterable[ResolvedRule], now: float = 0.0, base: "RuleTable | None" = None) -> None:
@@ -43,8 +43,8 @@ class RuleTable:
         """Unix time at which the first rule expires and the table must be rebuilt; 0 for never."""
         self._patterns: dict[str, Permission] = {}
         self.rules: list[ResolvedRule] = []
-        self.spellings: dict[Spelling, RuleTable] = {}
-        """The results of `compile_spelling` that the ACLs with this table share."""
+        self.canonical_tables: dict[PathCanonicalizer, RuleTable] = {}
+        """The results of `compile_canonical` that the ACLs with this table share."""
         base_patterns = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
             if rule.expires_at:
@@ -76,7 +76,7 @@ class RuleTable:
         self._parent_indexes = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
         self.size_bytes = _TABLE_BYTES + _RULE_BYTES * len(self.rules)
-        """The estimated memory of the table, without `spellings` and the parsed policies."""
+        """The estimated memory of the table, without `canonical_tables` and the parsed policies."""
         self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
         self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
 
@@ -97,11 +97,11 @@ class RuleTable:
         """
         return RuleTable((resolved for resolved in self.rules if resolved[0] in (policy, _DEFAULT_POLICY)), base=base)
 
-    def compile_spelling(self, spelling: Spelling, base: "RuleTable | None" = None) -> "RuleTable":
-        """Compile the rules that `spelling` affects, with canonical names. Patterns that become equal are merged."""
-        affected_rules = (resolved for resolved in self.rules if spelling.may_match_rule(resolved[1]))
+    def compile_canonical(self, canonicalizer: PathCanonicalizer, base: "RuleTable | None" = None) -> "RuleTable":
+        """Compile the affected rules with canonical names. Patterns that become equal are merged."""
+        affected_rules = (resolved for resolved in self.rules if canonicalizer.may_match_rule(resolved[1]))
         return RuleTable(
-            ((policy, spelling.canonicalize(path), rule) for policy, path, rule in affected_rules), base=base
+            ((policy, canonicalizer.canonicalize(path), rule) for policy, path, rule in affected_rules), base=base
         )
 
     @property

@@ -28,8 +28,13 @@ class Engine:
     """Base class of engine instances, with their storage view, mount and system view."""
 
     @property
-    def tells_case(self) -> bool:
+    def has_case_sensitive_names(self) -> bool:
         """Return whether names are case-sensitive in this mount, even in fields that are declared case-insensitive."""
+        return self.tells_case
+
+    @property
+    def tells_case(self) -> bool:
+        """Return False. This is the released name of `has_case_sensitive_names`, which older plugins override."""
         return False
 
     def __init__(self, context: MountContext) -> None:

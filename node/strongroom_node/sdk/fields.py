@@ -10,7 +10,7 @@ import msgspec
 
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.names.spelling import fold_name
+from strongroom_node.sdk.names.canonical import fold_name
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.parsing.sizes import parse_size

@@ -153,7 +153,7 @@ class Records(Generic[T]):
 
         `key` comes first if it is stored. If no such key is stored, return `[key]`.
         """
-        if self._name_of is None or "%CF%8" not in key or engine.tells_case:
+        if self._name_of is None or "%CF%8" not in key or engine.has_case_sensitive_names:
             return [key]
         keys = list_stored_spellings(key, lambda start: source.list_page(self.prefix, start, 1))
         return [spelling for spelling in keys if self.get(source, spelling) is not None] or [key]

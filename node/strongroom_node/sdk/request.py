@@ -62,13 +62,13 @@ class Upload(Protocol):
 
 @renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody(Protocol):
-    """A request body that is decoded only after authentication."""
+    """A request body that is decoded only after authentication. `is_known` means that the caller is authenticated."""
 
-    def is_one_of(self, media_types: frozenset[str], *, is_authenticated: bool) -> bool:
+    def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
         """Return whether the body has one of these media types. Raises RequestTooLarge, as `read` does."""
         ...
 
-    async def read(self, *, is_authenticated: bool) -> dict[str, Any]:
+    async def read(self, *, is_known: bool) -> dict[str, Any]:
         """Decode the body's fields. A caller without a valid token has a lower size limit. Raises RequestError."""
         ...
 

@@ -187,6 +187,7 @@ def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response
 
 keep_released_names(
     __name__,
+    build_empty_response="build_warning_response",
     plain="build_plain_response",
     Pieces="ChunkedBody",
     Answer="EncodedResponse",

@@ -227,14 +227,14 @@ class ServerNode:
         evaluator, self._evaluator = self._evaluator, None  # do not retain the evaluator: it may hold passwords
         if evaluator is None:
             return None
-        from strongroom_node.server.self_init import initializer, requests, survey  # noqa: PLC0415 -- rarely needed
+        from strongroom_node.server.self_init import initializer, polling, requests  # noqa: PLC0415 -- rarely needed
 
         if self.options.dev:
             evaluator.check_inputs(self.config.initialize)
             await requests.run_requests(self.core, self.config.initialize, evaluator, self.core.config.dev_root_token)
         if self.core.seal_manager.is_initialized:
             return None
-        await survey.check_stanzas_unless_joining(self.config, evaluator)
+        await polling.check_stanzas_unless_joining(self.config, evaluator)
         return partial(initializer.SelfInitializer(self.core, self.config, evaluator).run, self._fail_self_init)
 
     def _fail_self_init(self, reason: str) -> None:

@@ -112,7 +112,7 @@ async def _serve_node(
 async def _check_initialize_stanzas(plan: ServerPlan) -> "ValueEvaluator | None":
     if not plan.config.initialize:
         return None
-    from strongroom_node.server.self_init.survey import precheck_stanzas  # noqa: PLC0415 -- rarely needed
+    from strongroom_node.server.self_init.polling import precheck_stanzas  # noqa: PLC0415 -- rarely needed
 
     return await precheck_stanzas(plan.config, os.environ)
 

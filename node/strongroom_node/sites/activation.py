@@ -20,7 +20,7 @@ from strongroom_node.sites.messages import (
     Acknowledgment,
     Activate,
     ActivationToken,
-    SiteView,
+    SiteStatus,
     decode_token,
     encode_token,
 )
@@ -124,7 +124,7 @@ async def update_primary(
         raise BadRequest(
             "the token is from a primary that has been superseded; set force=true to discard the later writes"
         )
-    link, view, keyring = await _activate_link(context, client, token, access)
+    link, site_status, keyring = await _activate_link(context, client, token, access)
     # Adopt the primary's keyring before storing the new link keys. A removed node still has the old barrier keys, and
     # could otherwise decrypt the link keys from a later copy of the storage.
     if context.store.read_latest().phase is Phase.STREAMING:
@@ -132,9 +132,9 @@ async def update_primary(
     state = context.store.read_latest()
     _require_secondary(state)
     if state.phase is Phase.DEMOTED:
-        state = fence(state, context.site_id, view)
+        state = fence(state, context.site_id, site_status)
     can_keep_streaming = (
-        state.phase is Phase.STREAMING and context.store.read_latest_progress().position.site == view.site
+        state.phase is Phase.STREAMING and context.store.read_latest_progress().position.site == site_status.site
     )
     # This site may have writes that the new primary, formerly another secondary, never received.
     needs_snapshot = state.needs_snapshot or (bool(state.timelines) and not can_keep_streaming)
@@ -168,18 +168,20 @@ def _create_link(context: SiteContext, link_id: str, own_id: str, access: PeerAc
 
 async def _activate_link(
     context: SiteContext, client: LinkClient, token: ActivationToken, access: PeerAccess
-) -> tuple[Link, SiteView, bytes]:
-    """Use an activation token. Return the link, and the primary's view and encoded keyring. Raises BadRequest."""
+) -> tuple[Link, SiteStatus, bytes]:
+    """Use an activation token. Return the link, and the primary's status and encoded keyring. Raises BadRequest."""
     link = _create_link(context, token.primary_name, token.secondary_id, access)
     link = replace(link, peer_keys=token.public_keys, peer_addresses=token.addresses)
     try:
-        response, view = await client.call(link, Activate(token.secret, access.ca_certificates), Acknowledgment)
+        response, site_status = await client.call(link, Activate(token.secret, access.ca_certificates), Acknowledgment)
     except LinkRejected as error:
         raise BadRequest(f"the primary rejected the token: {error}") from error
     except LinkFailed as error:
         raise BadRequest(f"the primary is unreachable; check primary_api_addr and ca_file: {error}") from error
-    link = replace(link, peer_site=view.site, peer_format=view.format, peer_addresses=view.addresses)
-    return link, view, response.data
+    link = replace(
+        link, peer_site=site_status.site, peer_format=site_status.format, peer_addresses=site_status.addresses
+    )
+    return link, site_status, response.data
 
 
 def _describe_contents(context: SiteContext) -> str:

@@ -14,7 +14,7 @@ from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_client import LinkClient, LinkFailed
 from strongroom_node.sites.loss_replay import replay_losses
-from strongroom_node.sites.messages import Acknowledgment, Announce, LossQuery, SiteView
+from strongroom_node.sites.messages import Acknowledgment, Announce, LossQuery, SiteStatus
 from strongroom_node.sites.state import Link, Phase
 from strongroom_storage.errors import StorageError
 
@@ -32,34 +32,37 @@ _STARTUP_RETRY_SECONDS: Final = 0.25
 
 
 class Announcer:
-    """Exchanges each site's description of itself (`SiteView`) with the other sites."""
+    """Exchanges each site's description of itself (`SiteStatus`) with the other sites."""
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
         self._context = context
         self._store = context.store
         self._client = client
-        self._startup_views: list[tuple[Link, SiteView]] = []
+        self._startup_statuses: list[tuple[Link, SiteStatus]] = []
 
     @property
     def knows_later_timeline(self) -> bool:
         """Return whether the startup query found a newer primary, and this site has not been fenced yet."""
         state = self._store.state
         peer_keys = {link.peer_keys for link in state.links.values()}
-        return any(link.peer_keys in peer_keys and is_superseded(state, view) for link, view in self._startup_views)
+        return any(
+            link.peer_keys in peer_keys and is_superseded(state, site_status)
+            for link, site_status in self._startup_statuses
+        )
 
     async def query_at_startup(self) -> None:
-        """Collect the views of the other sites, so that a node never serves as a primary that was replaced."""
-        self._startup_views = []
+        """Collect the statuses of the other sites, so that a node never serves as a primary that was replaced."""
+        self._startup_statuses = []
         with suppress(TimeoutError):
             async with asyncio.timeout(STARTUP_TIMEOUT_SECONDS):
                 await asyncio.gather(*map(self._query_until_responded, self._store.state.active_links))
 
-    async def store_startup_views(self) -> None:
+    async def store_startup_statuses(self) -> None:
         """Fence the site if the startup query requires it. Call this before the active node's tasks start."""
-        for link, view in self._startup_views:
-            if is_superseded(self._store.state, view):
-                await apply_peer_status(self._context, link, view)
-        self._startup_views = []
+        for link, site_status in self._startup_statuses:
+            if is_superseded(self._store.state, site_status):
+                await apply_peer_status(self._context, link, site_status)
+        self._startup_statuses = []
 
     async def run(self) -> None:
         """Announce this site over every link while it is the primary or demoted, until replication is disabled."""
@@ -74,24 +77,24 @@ class Announcer:
     async def _query_until_responded(self, link: Link) -> None:
         while True:
             try:
-                _, view = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
+                _, site_status = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
             except LinkFailed:
                 await asyncio.sleep(_STARTUP_RETRY_SECONDS)
             else:
-                self._startup_views.append((link, view))
+                self._startup_statuses.append((link, site_status))
                 return
 
     async def _announce(self, link: Link) -> None:
         try:
-            _, view = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
-            await apply_peer_status(self._context, link, view)
+            _, site_status = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
+            await apply_peer_status(self._context, link, site_status)
             state = self._store.state
-            if state.phase is Phase.RUNNING and view.report:
-                if view.report != state.merged_report:
+            if state.phase is Phase.RUNNING and site_status.report:
+                if site_status.report != state.merged_report:
                     await self._merge_loss_report(link)
                 # Acknowledge the report, so that it is no longer offered. Otherwise a later primary would merge it
                 # again, and the reports of two sites would replace each other forever.
-                await self._client.call(link, Announce(view.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
+                await self._client.call(link, Announce(site_status.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
         except LinkFailed:
             return  # the status shows the reason
         except (RequestError, StorageError) as error:

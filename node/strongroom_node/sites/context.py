@@ -19,7 +19,7 @@ from strongroom_cluster.shipping.envelope import LinkKeys
 from strongroom_cluster.shipping.timelines import Position, build_position
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sites.host import SiteCluster
-from strongroom_node.sites.messages import SiteView
+from strongroom_node.sites.messages import SiteStatus
 from strongroom_node.sites.state import SiteStore
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.codec import pack
@@ -117,10 +117,10 @@ class SiteContext:
         peers = (peer.api_address for peer in self.cluster.list_peers().values())
         return tuple(sorted({address.rstrip("/") for address in (self.config.api_addr, *peers) if address}))
 
-    def build_view(self) -> SiteView:
+    def build_site_status(self) -> SiteStatus:
         """Describe this site to another."""
         state = self.store.state
-        return SiteView(
+        return SiteStatus(
             self.site_id, state.phase, state.timelines, self.list_addresses(), self.cluster_format, state.own_report
         )
 

@@ -10,19 +10,19 @@ from msgspec.structs import replace
 
 from strongroom_cluster.shipping.timelines import find_surviving_position, is_switchover
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.messages import SiteView
+from strongroom_node.sites.messages import SiteStatus
 from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, Progress, SiteState
 
 _log = structlog.get_logger("replication")
 
 
-def is_superseded(state: SiteState, peer: SiteView) -> bool:
+def is_superseded(state: SiteState, peer: SiteStatus) -> bool:
     """Return whether this site still considers its own timeline the latest, while another site knows a later one."""
     was_last_primary = state.phase in {Phase.RUNNING, Phase.DEMOTED}
     return was_last_primary and bool(peer.timelines) and peer.timelines[-1].supersedes(state.timelines[-1])
 
 
-def fence(state: SiteState, site: str, peer: SiteView) -> SiteState:
+def fence(state: SiteState, site: str, peer: SiteStatus) -> SiteState:
     """Return the FENCED state for a site whose latest writes may be missing from the new primary's history."""
     return replace(
         state,
@@ -34,7 +34,7 @@ def fence(state: SiteState, site: str, peer: SiteView) -> SiteState:
     )
 
 
-async def apply_peer_status(context: SiteContext, sender: Link, peer: SiteView) -> None:
+async def apply_peer_status(context: SiteContext, sender: Link, peer: SiteStatus) -> None:
     """Store what an authenticated message says about its sender, and step down for a later timeline."""
     store = context.store
     link = store.state.links.get(sender.id)

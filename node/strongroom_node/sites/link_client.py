@@ -25,7 +25,7 @@ from strongroom_node.sites.messages import (
     LinkResponse,
     Rejection,
     RequestBody,
-    SiteView,
+    SiteStatus,
     UsageReport,
 )
 from strongroom_node.sites.state import Link
@@ -40,7 +40,7 @@ REQUEST_TIMEOUT_SECONDS: Final = 10.0
 NONCE_BYTES: Final = 16
 
 _ATTEMPTS_MAX: Final = 4
-"""Maximum attempts per address. An unknown session, a missing ticket and a new active node each cost a retry."""
+"""Maximum attempts per address. An unknown session, a missing replay nonce and a new active node each cost a retry."""
 
 _REASON_CHARACTERS_MAX: Final = 300
 _HEADERS: Final = {"Content-Type": MEDIA_TYPE, "X-Vault-Request": "true"}
@@ -61,14 +61,14 @@ class LinkClient:
     def __init__(self, context: SiteContext) -> None:
         self._context = context
         self._web = WebClient()
-        self._tickets: dict[bytes, bytes] = {}
+        self._replay_nonces: dict[bytes, bytes] = {}
         self._sessions: dict[bytes, LinkSession] = {}
         self._tls_contexts: dict[str, ssl.SSLContext] = {}
 
     async def call(
         self, link: Link, body: RequestBody, response_type: type[T], timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
-    ) -> tuple[T, SiteView]:
-        """Send a request to the first address that responds, and return the response with the other site's view.
+    ) -> tuple[T, SiteStatus]:
+        """Send a request to the first address that responds, and return the response with the other site's status.
 
         The timeout applies to each address. Raises LinkRejected or LinkFailed.
         """
@@ -85,9 +85,9 @@ class LinkClient:
                 failure = failure if isinstance(failure, LinkRejected) else error
                 continue
             contact.time = self._context.now()
-            if isinstance(response.body, response_type) and response.view is not None:
+            if isinstance(response.body, response_type) and response.site_status is not None:
                 contact.error = ""
-                return response.body, response.view
+                return response.body, response.site_status
             failure = LinkRejected(
                 response.body.reason if isinstance(response.body, Rejection) else "unexpected response type"
             )
@@ -99,7 +99,7 @@ class LinkClient:
         """Close the connections. Later requests open new ones."""
         web = self._web
         self._web = WebClient()
-        self._tickets.clear()
+        self._replay_nonces.clear()
         self._tls_contexts.clear()
         await web.close()
 
@@ -108,14 +108,14 @@ class LinkClient:
         self._sessions = {}
 
     async def _exchange(self, link: Link, address: str, body: RequestBody, timeout_seconds: float) -> LinkResponse:
-        """Send a request, and retry until its ticket is accepted. A failure discards the link session."""
+        """Send a request, and retry until its replay nonce is accepted. A failure discards the link session."""
         sessions = self._sessions  # `drop_sessions` may replace the attribute meanwhile
         session = sessions.pop(link.public_keys, None) if isinstance(body, SESSION_REQUESTS) else None
         if session is not None and session.is_expired(time.monotonic()):
             session = None
-        ticket = self._tickets.pop(link.public_keys, b"")
+        replay_nonce = self._replay_nonces.pop(link.public_keys, b"")
         for _ in range(_ATTEMPTS_MAX):
-            request = LinkRequest(random_bytes(NONCE_BYTES), ticket, self._context.build_view(), body)
+            request = LinkRequest(random_bytes(NONCE_BYTES), replay_nonce, self._context.build_site_status(), body)
             try:
                 response, session = await self._send(link, address, request, session, timeout_seconds)
             except LinkRejected:
@@ -123,9 +123,9 @@ class LinkClient:
                     raise
                 session = None  # the other site does not know the session, so retry with a signed request
                 continue
-            ticket = response.ticket
-            if not (isinstance(response.body, Rejection) and response.body.needs_ticket):
-                self._tickets[link.public_keys] = ticket
+            replay_nonce = response.replay_nonce
+            if not (isinstance(response.body, Rejection) and response.body.needs_replay_nonce):
+                self._replay_nonces[link.public_keys] = replay_nonce
                 if session is not None:
                     sessions[link.public_keys] = session
                 return response

@@ -33,7 +33,7 @@ from strongroom_node.sites.messages import (
     Pull,
     Rejection,
     ResponseBody,
-    SiteView,
+    SiteStatus,
     UsageReport,
 )
 from strongroom_node.sites.sender import LogSender
@@ -43,8 +43,8 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("replication")
 
-TICKETS_MAX: Final = 64
-"""Unused tickets per link. Each node of the other site holds at most a few."""
+REPLAY_NONCES_MAX: Final = 64
+"""Unused replay nonces per link. Each node of the other site holds at most a few."""
 
 UNKNOWN_LINK: Final = "unknown replication link: its activation token is invalid or was revoked"
 TOKEN_USED: Final = "the activation token has already been used"
@@ -58,7 +58,7 @@ class LinkServer:
     def __init__(self, context: SiteContext, sender: LogSender) -> None:
         self._context = context
         self._sender = sender
-        self._tickets: dict[bytes, deque[bytes]] = {}
+        self._replay_nonces: dict[bytes, deque[bytes]] = {}
         self._sessions = SessionCache()
 
     def find_link(self, message: bytes) -> tuple[Link, bytes]:
@@ -89,15 +89,17 @@ class LinkServer:
             request = _decode_request(await run_in_thread_if_large(len(message), partial(decrypt, message)))
             if not is_signed and not isinstance(request.body, SESSION_REQUESTS):
                 raise BadRequest("this request must be signed")
-            body = await self._redeem_ticket_and_dispatch(link, sender, request)
-            view = None if isinstance(body, Rejection) else self._context.build_view()
+            body = await self._redeem_replay_nonce_and_dispatch(link, sender, request)
+            site_status = None if isinstance(body, Rejection) else self._context.build_site_status()
             key_share = b""
             # A session must not renew itself. A replayed or pre-activation request must not evict a session.
             if request.key_share and is_signed and not isinstance(body, Rejection):
                 agreement = KeyAgreement(link.public_keys, sender, random_bytes(KEY_BYTES))
                 sessions.add(agreement.derive_server_session(request.key_share, time.monotonic()))
                 key_share = agreement.key_share
-            plaintext = msgpack.encode(LinkResponse(request.nonce, self._issue_ticket(link), view, body, key_share))
+            plaintext = msgpack.encode(
+                LinkResponse(request.nonce, self._issue_replay_nonce(link), site_status, body, key_share)
+            )
             return await run_in_thread_if_large(len(plaintext), partial(encrypt, plaintext))
         except EnvelopeInvalid as error:
             raise BadRequest(str(error)) from error
@@ -107,27 +109,27 @@ class LinkServer:
             raise Unavailable(f"the log cannot be read: {error}") from error
 
     def reset(self) -> None:
-        """Invalidate all tickets."""
-        self._tickets.clear()
+        """Invalidate all replay nonces."""
+        self._replay_nonces.clear()
 
     def drop_sessions(self) -> None:
         """Invalidate all link sessions, including those that requests in flight will start."""
         self._sessions = SessionCache()
 
-    def _issue_ticket(self, link: Link) -> bytes:
-        ticket = random_bytes(NONCE_BYTES)
-        self._tickets.setdefault(link.public_keys, deque(maxlen=TICKETS_MAX)).append(ticket)
-        return ticket
+    def _issue_replay_nonce(self, link: Link) -> bytes:
+        replay_nonce = random_bytes(NONCE_BYTES)
+        self._replay_nonces.setdefault(link.public_keys, deque(maxlen=REPLAY_NONCES_MAX)).append(replay_nonce)
+        return replay_nonce
 
-    async def _redeem_ticket_and_dispatch(self, link: Link, sender: bytes, request: LinkRequest) -> ResponseBody:
-        """Consume the request's ticket, so that a recorded request cannot be replayed, and then handle it."""
-        tickets = self._tickets.get(link.public_keys)
-        if tickets is None or request.ticket not in tickets:
-            return Rejection(needs_ticket=True)
-        tickets.remove(request.ticket)
+    async def _redeem_replay_nonce_and_dispatch(self, link: Link, sender: bytes, request: LinkRequest) -> ResponseBody:
+        """Consume the request's replay nonce, so that a recorded request cannot be replayed, and then handle it."""
+        replay_nonces = self._replay_nonces.get(link.public_keys)
+        if replay_nonces is None or request.replay_nonce not in replay_nonces:
+            return Rejection(needs_replay_nonce=True)
+        replay_nonces.remove(request.replay_nonce)
         try:
             if isinstance(request.body, Activate):
-                await self._activate(link, sender, request.body, request.view)
+                await self._activate(link, sender, request.body, request.site_status)
                 return Acknowledgment(self._context.get_keyring().encode())
             if not link.peer_keys:
                 raise BadRequest("the link has not been activated")  # noqa: TRY301 -- becomes a Rejection below
@@ -139,7 +141,7 @@ class LinkServer:
         context = self._context
         body = request.body
         context.get_contact(link.id).time = context.now()
-        await apply_peer_status(context, link, request.view)
+        await apply_peer_status(context, link, request.site_status)
         if isinstance(body, Pull):
             return await self._sender.ship_commands(link, body)
         if isinstance(body, CopyRequest):
@@ -156,7 +158,7 @@ class LinkServer:
             await context.store_usage(body.namespace_id, body.chunk)
         return Acknowledgment()
 
-    async def _activate(self, addressed_link: Link, sender: bytes, request: Activate, view: SiteView) -> None:
+    async def _activate(self, addressed_link: Link, sender: bytes, request: Activate, site_status: SiteStatus) -> None:
         """Pin the sender's keys if it has the link's secret, and delete the secret."""
         context = self._context
         state = context.store.read_latest()
@@ -173,19 +175,19 @@ class LinkServer:
             raise BadRequest("the activation token has expired")
         if state.phase is not Phase.RUNNING:
             raise BadRequest("the cluster that issued the activation token is no longer the primary")
-        if view.site == context.site_id:
+        if site_status.site == context.site_id:
             raise BadRequest("both clusters have the same cluster ID; a secondary needs a cluster of its own")
-        if view.format < context.cluster_format:
+        if site_status.format < context.cluster_format:
             raise BadRequest("the secondary runs an older version than the primary; upgrade it first")
         activated_link = replace(
             link,
             peer_keys=sender,
-            peer_site=view.site,
-            peer_format=view.format,
-            peer_addresses=view.addresses,
+            peer_site=site_status.site,
+            peer_format=site_status.format,
+            peer_addresses=site_status.addresses,
             ca_certificates=link.ca_certificates or request.ca_certificates,
             secret_hash=b"",
         )
-        other_links = {name: other for name, other in state.links.items() if other.peer_site != view.site}
+        other_links = {name: other for name, other in state.links.items() if other.peer_site != site_status.site}
         await context.store.write(replace(state, links=other_links).with_link(activated_link))
-        _log.info("secondary activated", id=link.id, cluster_id=view.site)
+        _log.info("secondary activated", id=link.id, cluster_id=site_status.site)

@@ -34,7 +34,7 @@ class SiteMessage(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"<{type(self).__name__}>"
 
 
-class SiteView(SiteMessage, frozen=True):
+class SiteStatus(SiteMessage, frozen=True):
     """What a site reports about itself in every message."""
 
     site: str
@@ -55,7 +55,7 @@ class Activate(SiteMessage, frozen=True, tag="activate"):
 
 
 class Announce(SiteMessage, frozen=True, tag="announce"):
-    """A request that exchanges `SiteView`s. The other site stops offering the loss report with ID `merged_report`."""
+    """A request to exchange statuses. The other site stops offering the loss report with ID `merged_report`."""
 
     merged_report: str = ""
 
@@ -123,10 +123,10 @@ class Acknowledgment(SiteMessage, frozen=True, tag="done"):
 
 
 class Rejection(SiteMessage, frozen=True, tag="rejected"):
-    """The request had no effect. With `needs_ticket`, the sender repeats it with the ticket of this response."""
+    """The request had no effect. With `needs_replay_nonce`, the sender retries with this response's replay nonce."""
 
     reason: str = ""
-    needs_ticket: bool = False
+    needs_replay_nonce: bool = msgspec.field(default=False, name="needs_ticket")
 
 
 RequestBody = Activate | Announce | Pull | CopyRequest | LossQuery | UsageReport
@@ -140,24 +140,24 @@ A repeated pull counts its encryptions twice, which only rotates the barrier key
 
 
 class LinkRequest(SiteMessage, frozen=True):
-    """A request. The response echoes `nonce`. `ticket` is from an earlier response, and is valid only once.
+    """A request. The response echoes `nonce`. `replay_nonce` is from an earlier response, and is valid only once.
 
     With `key_share`, a signed request offers to start a link session.
     """
 
     nonce: bytes
-    ticket: bytes
-    view: SiteView
+    replay_nonce: bytes = msgspec.field(name="ticket")
+    site_status: SiteStatus = msgspec.field(name="view")
     body: RequestBody
     key_share: bytes = b""
 
 
 class LinkResponse(SiteMessage, frozen=True):
-    """A response, with the ticket for a later request. With `key_share`, it accepts the offer of a link session."""
+    """A response, with the replay nonce for a later request. `key_share` accepts the offer of a link session."""
 
     nonce: bytes
-    ticket: bytes
-    view: SiteView | None
+    replay_nonce: bytes = msgspec.field(name="ticket")
+    site_status: SiteStatus | None = msgspec.field(name="view")
     body: ResponseBody
     key_share: bytes = b""
 

@@ -17,7 +17,7 @@ from strongroom_node.sites.fencing import apply_peer_status
 from strongroom_node.sites.full_copy import copy_primary
 from strongroom_node.sites.link_client import REQUEST_TIMEOUT_SECONDS, LinkClient
 from strongroom_node.sites.loss_scan import build_loss_report
-from strongroom_node.sites.messages import Pull, Shipment, SiteView
+from strongroom_node.sites.messages import Pull, Shipment, SiteStatus
 from strongroom_node.sites.state import Link, Phase, Progress
 from strongroom_storage.errors import StorageError
 
@@ -78,15 +78,15 @@ class LogReceiver:
         progress = self._store.read_latest_progress()
         sent_at = time.monotonic()
         request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
-        shipment, view = await self._client.call(link, request, Shipment, timeout_seconds)
-        await apply_peer_status(context, link, view)
+        shipment, site_status = await self._client.call(link, request, Shipment, timeout_seconds)
+        await apply_peer_status(context, link, site_status)
         if shipment.keyring and self._is_pull_still_valid(link, progress):
             is_adopted = await context.adopt_keyring(shipment.keyring)
             shipment = shipment if is_adopted else Shipment("truncated", phase=shipment.phase)
         if not self._is_pull_still_valid(link, progress):
             return replace(shipment, is_complete=False)
         if shipment.result == "commands":
-            await self._apply(shipment, progress, view)
+            await self._apply(shipment, progress, site_status)
         else:
             await self._stop_streaming(shipment)
         if shipment.is_complete:
@@ -129,15 +129,19 @@ class LogReceiver:
         is_following = state.phase is Phase.STREAMING and upstream is not None and upstream.peer_keys == link.peer_keys
         return is_following and self._store.read_latest_progress() == progress
 
-    async def _apply(self, shipment: Shipment, progress: Progress, view: SiteView) -> None:
+    async def _apply(self, shipment: Shipment, progress: Progress, site_status: SiteStatus) -> None:
         state = self._store.read_latest()
         # If an earlier batch is still in flight, write even an unchanged position and await it: this site counts as
         # caught up only once that batch is applied.
         if shipment.position != progress.position or self._store.is_applying:
             new_progress = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
             applied = self._store.apply_shipped(merge_shared_operations(shipment.commands), new_progress)
-            if view.timelines != state.timelines and view.timelines and view.timelines[-1].site == view.site:
-                await self._store.write(replace(state, timelines=view.timelines))
+            if (
+                site_status.timelines != state.timelines
+                and site_status.timelines
+                and site_status.timelines[-1].site == site_status.site
+            ):
+                await self._store.write(replace(state, timelines=site_status.timelines))
             await applied
 
     async def _stop_streaming(self, shipment: Shipment) -> None:

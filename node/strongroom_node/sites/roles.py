@@ -135,7 +135,7 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
         PROBE_TIMEOUT_SECONDS if is_forced else UNFORCED_PROBE_TIMEOUT_SECONDS / max(len(link.addresses), 1)
     )
     try:
-        _, view = await client.call(link, Announce(), Acknowledgment, timeout_seconds)
+        _, site_status = await client.call(link, Announce(), Acknowledgment, timeout_seconds)
     except LinkFailed as error:
         if isinstance(error, LinkRejected) and not is_forced:
             raise BadRequest(
@@ -143,10 +143,10 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
                 ' stop it, link the sites again with "replication link", or set force=true to have two writable sites'
             ) from error
         return False
-    if view.phase == Phase.RUNNING and not is_forced:
+    if site_status.phase == Phase.RUNNING and not is_forced:
         raise BadRequest("the primary is still accepting writes; demote it first, or set force=true to fence it")
-    if view.timelines and view.timelines[-1].number > state.superseded_by:
-        await context.store.write(replace(context.store.read_latest(), superseded_by=view.timelines[-1].number))
+    if site_status.timelines and site_status.timelines[-1].number > state.superseded_by:
+        await context.store.write(replace(context.store.read_latest(), superseded_by=site_status.timelines[-1].number))
     deadline = time.monotonic() + CATCH_UP_TIMEOUT_SECONDS
     reason = "this secondary is still behind"
     try:

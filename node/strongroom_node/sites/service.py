@@ -100,7 +100,7 @@ class ReplicationService:
     async def on_became_active(self) -> None:
         """Store the result of the startup query. It may change the site's role, which selects the background tasks."""
         self.store.refresh()
-        await self._announcer.store_startup_views()
+        await self._announcer.store_startup_statuses()
 
     def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the active node's background tasks for the site's role."""

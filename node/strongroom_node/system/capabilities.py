@@ -67,17 +67,19 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
                 resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             )
             acl = await resolver.load_acl(entry, identity_policies)
-            data[path] = await _look_up_capabilities(components, acl, relative)
+            data[path] = await _lookup_capabilities(components, acl, relative)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
     return Response(data=data, flat=True)
 
 
-async def _look_up_capabilities(components: Components, acl: ACL, path: str) -> list[str]:
-    spelling = components.router.find_spelling(path)
-    if spelling is None:
+async def _lookup_capabilities(components: Components, acl: ACL, path: str) -> list[str]:
+    canonicalizer = components.router.find_canonicalizer(path)
+    if canonicalizer is None:
         return acl.capabilities(path)
-    return (await components.acl_resolver.load_spelling(acl, spelling)).capabilities(spelling.canonicalize(path))
+    return (await components.acl_resolver.load_canonical_acl(acl, canonicalizer)).capabilities(
+        canonicalizer.canonicalize(path)
+    )
 
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes

@@ -137,8 +137,11 @@ async def read_request(engine: "SystemEngine", request: Request) -> Response:
     pending = _find_pending(components, request)
     description = _Reviewer(components, request, acl).describe(pending)
     data, path = components.approvals.store.read_data(pending), pending.path
-    if (spelling := components.router.find_spelling(path)) is not None:
-        acl, path = await components.acl_resolver.load_spelling(acl, spelling), spelling.canonicalize(path)
+    if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
+        acl, path = (
+            await components.acl_resolver.load_canonical_acl(acl, canonicalizer),
+            canonicalizer.canonicalize(path),
+        )
     is_readable = acl.check(Operation.READ, path).allowed
     return Response(data={**description, "request_data": (data if is_readable else redact_values(data)) or None})
 

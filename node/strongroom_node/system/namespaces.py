@@ -155,9 +155,12 @@ def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo
     if request.auth is None:
         return None
     acl = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies)
-    spelling = engine.components.router.find_spelling(request.path)
-    if spelling is not None:
-        acl, request = acl.with_spelling(spelling), replace(request, path=spelling.canonicalize(request.path))
+    canonicalizer = engine.components.router.find_canonicalizer(request.path)
+    if canonicalizer is not None:
+        acl, request = (
+            acl.with_canonical_names(canonicalizer),
+            replace(request, path=canonicalizer.canonicalize(request.path)),
+        )
     return find_granting_depth(acl, request, needs_sudo=needs_sudo)
 
 

@@ -133,9 +133,12 @@ def _fill_pattern(path: Path, name: str) -> str:
 
 
 async def _is_read_allowed(components: Components, acl: ACL, path: Path, full_path: str) -> bool:
-    spelling = components.router.find_spelling(full_path)
-    if spelling is not None:
-        acl, full_path = await components.acl_resolver.load_spelling(acl, spelling), spelling.canonicalize(full_path)
+    canonicalizer = components.router.find_canonicalizer(full_path)
+    if canonicalizer is not None:
+        acl, full_path = (
+            await components.acl_resolver.load_canonical_acl(acl, canonicalizer),
+            canonicalizer.canonicalize(full_path),
+        )
     decision = acl.check(Operation.READ, full_path, {})
     return decision.allowed and (decision.sudo or not path.sudo)
 

@@ -84,7 +84,7 @@ def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable
             lag = max(0, last_index - peer.last_index)
             yield MetricReading("raft_storage.follower.applied_index_delta", lag, labels)
             yield MetricReading(
-                "raft_storage.follower.last_heartbeat_ms", peer.silence_seconds * _MILLISECONDS_PER_SECOND, labels
+                "raft_storage.follower.last_heartbeat_ms", peer.seconds_since_contact * _MILLISECONDS_PER_SECOND, labels
             )
     state = cluster.autopilot.state()
     yield MetricReading("autopilot.failure_tolerance", state["failure_tolerance"])

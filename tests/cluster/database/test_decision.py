@@ -14,7 +14,7 @@ from strongroom_cluster.database.decision import (
     is_leadership_free,
 )
 
-HELD_ROW = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=0.5, is_connected=True, last_index=9)
+HELD_ROW = LeaderRow(term=7, holder="a", address="a:1", seconds_since_renewal=0.5, is_connected=True, last_index=9)
 
 
 def test_leadership_cannot_be_acquired_while_the_lease_is_renewed():
@@ -23,7 +23,7 @@ def test_leadership_cannot_be_acquired_while_the_lease_is_renewed():
 
 @pytest.mark.parametrize("silence", [LEASE_SECONDS + 0.1, -LEASE_SECONDS - 0.1])
 def test_leader_lease_expires_after_a_forward_or_backward_clock_jump(silence):
-    assert is_leadership_free(dataclasses.replace(HELD_ROW, silence_seconds=silence), 0.0)
+    assert is_leadership_free(dataclasses.replace(HELD_ROW, seconds_since_renewal=silence), 0.0)
 
 
 def test_disconnected_leader_has_a_grace_period_to_reconnect():

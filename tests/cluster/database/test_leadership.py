@@ -18,8 +18,8 @@ class FakeDatabase:
     is_open = True
 
     def __init__(self, entry=None):
-        self.unmuted = asyncio.Event()
-        self.unmuted.set()
+        self.not_isolated = asyncio.Event()
+        self.not_isolated.set()
         self.term = TERM - 1
         self.entry = entry
 

@@ -18,8 +18,8 @@ class FakeDatabase:
     history_id = "h"
 
     def __init__(self, term=7, last_index=0, pages=()):
-        self.unmuted = asyncio.Event()
-        self.unmuted.set()
+        self.not_isolated = asyncio.Event()
+        self.not_isolated.set()
         self.row = LeaderRow(term, "a", "a:1", 0.0, True, last_index)
         self.pages = list(pages)
         self.on_query = lambda: None

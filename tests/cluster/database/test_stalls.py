@@ -6,11 +6,11 @@ import pytest
 
 from strongroom_cluster.database.decision import NOTICE_TTL_SECONDS, LeaderRow, StallNotice, extend_lease_for_stall
 
-EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_connected=True, last_index=1)
+EXPIRED = LeaderRow(term=7, holder="a", address="a:1", seconds_since_renewal=4.0, is_connected=True, last_index=1)
 
 
 @pytest.mark.parametrize(
-    ("notice", "silence_seconds"),
+    ("notice", "seconds_since_renewal"),
     [
         (StallNotice("a", 7, 100.0), 0.0),
         (StallNotice("a", 7, 99.9 - NOTICE_TTL_SECONDS), 4.0),
@@ -19,8 +19,8 @@ EXPIRED = LeaderRow(term=7, holder="a", address="a:1", silence_seconds=4.0, is_c
         (StallNotice(), 4.0),
     ],
 )
-def test_only_a_recent_stall_notice_from_the_leader_extends_its_lease(notice, silence_seconds):
-    assert extend_lease_for_stall(EXPIRED, notice, 100.0).silence_seconds == silence_seconds
+def test_only_a_recent_stall_notice_from_the_leader_extends_its_lease(notice, seconds_since_renewal):
+    assert extend_lease_for_stall(EXPIRED, notice, 100.0).seconds_since_renewal == seconds_since_renewal
 
 
 @pytest.mark.integration
@@ -29,7 +29,7 @@ async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(
     await harness.start("a")
     leader = await harness.leader()
     standby = await harness.start("b")
-    leader.set_silent(is_silent=True)
+    leader.set_isolated(is_isolated=True)
     try:
         standby.log.on_peer_stalled("a", leader.log.stall_term)
         standby.log.on_peer_stalled("removed", leader.log.stall_term)
@@ -42,7 +42,7 @@ async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(
             while not standby.log.is_active:
                 await standby.log.wait_for_change(1)
     finally:
-        leader.set_silent(is_silent=False)
+        leader.set_isolated(is_isolated=False)
 
 
 @pytest.mark.integration

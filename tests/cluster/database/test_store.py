@@ -233,14 +233,14 @@ async def test_partitioned_leader_loses_its_lease_and_becomes_a_follower(harness
     old = await harness.start("a")
     await harness.leader()
     new = await harness.start("b")
-    old.set_silent(is_silent=True)
+    old.set_isolated(is_isolated=True)
     try:
         delayed = old.log.propose(write("delayed", b"v"))
         await wait_until(lambda: new.log.is_active)
         index = await new.log.propose(write("k", b"v"))
         assert not delayed.done()
     finally:
-        old.set_silent(is_silent=False)
+        old.set_isolated(is_isolated=False)
     with pytest.raises(ProposalRejected):
         await delayed
     await wait_until(lambda: old.applied_index >= index)

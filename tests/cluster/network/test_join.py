@@ -274,7 +274,7 @@ def test_admission_rejects_voters_duplicate_addresses_older_versions_and_a_full_
 def build_peer_statuses(*silences: float) -> list[PeerStatus]:
     """Build the statuses of leader n0 and of voters n1, n2, ... with the given silence in seconds."""
     return [
-        PeerStatus(f"n{number}", is_voter=True, is_leader=not number, silence_seconds=silence, last_index=9)
+        PeerStatus(f"n{number}", is_voter=True, is_leader=not number, seconds_since_contact=silence, last_index=9)
         for number, silence in enumerate((0.0, *silences))
     ]
 

@@ -34,7 +34,7 @@ def test_single_node_does_not_commit_before_its_own_sync() -> None:
     results: list[int | None] = []
     index = leader_core.propose(COMMAND, results.append)
     for _ in range(5):
-        leader_core.pump()
+        leader_core.run_iteration()
     assert leader_core.raft.commit_index == index - 1
     world.run_for(0.1)
     assert results == [index]
@@ -54,7 +54,7 @@ def test_exception_in_apply_stops_the_node() -> None:
         world.run_for(0.5)
     assert isinstance(victim.core.failure, ZeroDivisionError)
     applied = victim.core.raft.applied_index
-    victim.core.pump()
+    victim.core.run_iteration()
     victim.core.on_synced()
     victim.core.receive("n0", messages.TimeoutNow(9))
     assert victim.core.raft.applied_index == applied

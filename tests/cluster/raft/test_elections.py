@@ -19,7 +19,7 @@ def test_simultaneous_election_timeouts_do_not_split_the_vote() -> None:
         for node in others:
             node.core.raft.election_deadline = world.clock - 1
         for node in others:
-            node._pump()
+            node._run_iteration()
         new = wait_for_leader(world, [node.name for node in others])
         assert new.raft.term == term + 1
 
@@ -30,14 +30,14 @@ def test_vote_of_a_node_that_is_not_a_voter_is_not_counted() -> None:
     world.run_for(0.3)
     candidate = next(node.core for node in world.nodes.values() if node.name != old.name)
     candidate.receive(old.name, messages.TimeoutNow(old.raft.term))
-    candidate.pump()
+    candidate.run_iteration()
     term = candidate.raft.term
     assert term == old.raft.term + 1
     candidate.receive("n9", messages.Vote(term))
-    candidate.pump()
+    candidate.run_iteration()
     assert not candidate.raft.is_leader
     candidate.receive(old.name, messages.Vote(term))
-    candidate.pump()
+    candidate.run_iteration()
     assert candidate.raft.is_leader
 
 
@@ -45,7 +45,7 @@ def start_pre_vote(paused: PausedCluster):
     """Let the first follower's election timeout elapse, and return that node."""
     candidate = paused.followers[0]
     candidate.raft.election_deadline = paused.world.clock - 1
-    candidate.pump()
+    candidate.run_iteration()
     assert paused.take_sent(messages.PreVoteRequest)
     return candidate
 
@@ -55,7 +55,7 @@ def test_candidate_needs_a_majority_of_distinct_voters_in_its_term(voters) -> No
     paused = PausedCluster(voters, learners=1)
     candidate, first, second, *_ = paused.followers
     candidate.receive(paused.leader.name, messages.TimeoutNow(paused.term))
-    candidate.pump()
+    candidate.run_iteration()
     term = paused.term + 1
     candidate.receive(second.name, messages.Vote(term - 1))
     for core in (first, first, *paused.learners):
@@ -80,10 +80,10 @@ def test_election_starts_only_after_a_majority_of_voters_grants_the_current_pre_
         (second, messages.PreVote(term + 2, term, True)),
     ):
         candidate.receive(core.name, response)
-        candidate.pump()
+        candidate.run_iteration()
         assert candidate.raft.term == term
     candidate.receive(second.name, granted)
-    candidate.pump()
+    candidate.run_iteration()
     assert candidate.raft.term == term + 1
 
 
@@ -92,7 +92,7 @@ def test_heartbeat_from_the_leader_cancels_a_pre_vote() -> None:
     candidate = start_pre_vote(paused)
     paused.send_entries(candidate, 0)
     candidate.receive(paused.followers[1].name, messages.PreVote(paused.term + 1, paused.term, True))
-    candidate.pump()
+    candidate.run_iteration()
     assert candidate.raft.term == paused.term
 
 
@@ -139,7 +139,7 @@ def test_learner_never_campaigns() -> None:
     learner.receive(paused.leader.name, messages.TimeoutNow(paused.term))
     assert not learner.raft.is_transfer_target
     learner.raft.election_deadline = paused.world.clock - 1
-    learner.pump()
+    learner.run_iteration()
     assert not paused.take_sent(messages.PreVoteRequest | messages.VoteRequest)
 
 

@@ -41,7 +41,7 @@ async def test_stopped_log_serves_no_read_and_accepts_no_write(log):
 
 
 @pytest.mark.parametrize(
-    "step", [lambda log: log.receive("b", wire.Vote(0)), lambda log: log._pump()], ids=["message", "pump"]
+    "step", [lambda log: log.receive("b", wire.Vote(0)), lambda log: log._run_iteration()], ids=["message", "iteration"]
 )
 async def test_read_does_not_join_a_read_index_batch_that_may_already_have_been_sent(log, monkeypatch, step):
     callbacks = []

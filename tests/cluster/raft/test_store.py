@@ -236,8 +236,8 @@ async def test_sole_voter_runs_one_raft_step_per_write(tmp_path, monkeypatch):
     await store.enter(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 1)
-    pump, passes = store.log.core.pump, []
-    monkeypatch.setattr(store.log.core, "pump", lambda: passes.append(pump()))
+    run_iteration, passes = store.log.core.run_iteration, []
+    monkeypatch.setattr(store.log.core, "run_iteration", lambda: passes.append(run_iteration()))
     for number in range(1, 9):
         await fill(store, 1, start=number)
     assert len(passes) == 8
@@ -385,10 +385,10 @@ async def test_file_storage_directory_is_rejected_by_raft(tmp_path):
 async def test_partitioned_leader_is_replaced_and_catches_up(cluster):
     old = await start_cluster(cluster)
     await fill(old, 5)
-    old.set_silent(is_silent=True)
+    old.set_isolated(is_isolated=True)
     others = [store for store in cluster.stores.values() if store is not old]
     await wait_until(lambda: not old.log.is_active and any(store.log.is_active for store in others))
     await fill(await cluster.leader(), 5, start=5)
     assert read(old, 9) is None
-    old.set_silent(is_silent=False)
+    old.set_isolated(is_isolated=False)
     await wait_until(lambda: read(old, 9) is not None)

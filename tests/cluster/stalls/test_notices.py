@@ -7,7 +7,7 @@ from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS, comput
 
 
 @pytest.mark.parametrize(
-    ("silence_seconds", "expected"),
+    ("seconds_since_heartbeat", "expected"),
     [
         (HEARTBEAT_INTERVAL_SECONDS, False),
         (0.1, True),
@@ -16,10 +16,10 @@ from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS, comput
         (30, False),
     ],
 )
-def test_stall_is_tolerated_if_it_lasts_from_two_heartbeat_intervals_to_five_seconds(silence_seconds, expected):
-    assert is_tolerated_stall(silence_seconds) is expected
+def test_stall_is_tolerated_if_it_lasts_from_two_heartbeat_intervals_to_five_seconds(seconds_since_heartbeat, expected):
+    assert is_tolerated_stall(seconds_since_heartbeat) is expected
 
 
 @given(st.floats(0, 60))
-def test_stall_reporter_check_interval_is_at_most_half_an_election_timeout(silence_seconds):
-    assert 0 < compute_check_delay(silence_seconds) <= RaftTimings().election_seconds_min / 2
+def test_stall_reporter_check_interval_is_at_most_half_an_election_timeout(seconds_since_heartbeat):
+    assert 0 < compute_check_delay(seconds_since_heartbeat) <= RaftTimings().election_seconds_min / 2

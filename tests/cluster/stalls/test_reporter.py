@@ -87,7 +87,7 @@ async def test_no_stall_notice_arrives_from_a_node_without_a_raft_role_or_during
     if reason == "no role":
         sender.stall_term = 0
     else:
-        (sender if reason == "silent sender" else receiver).connections.set_silent(is_silent=True)
+        (sender if reason == "silent sender" else receiver).connections.set_isolated(is_isolated=True)
     await connect(sender, receiver)
     await stall()
     assert not receiver.notices
@@ -161,15 +161,15 @@ async def test_older_node_does_not_log_a_stall_reporter_connection_as_rejected(p
 async def test_no_stall_notice_is_sent_while_the_process_is_stopped_by_sigstop(pair):
     _, receiver = pair
 
-    class StalledPulse:
-        silence_seconds = 1.0
+    class StalledSharedHeartbeat:
+        seconds_since_heartbeat = 1.0
         term = 7
 
     with subprocess.Popen([sys.executable, "-S", "-c", "input()"], stdin=subprocess.PIPE) as process:
         status = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
         process.send_signal(signal.SIGSTOP)
         await wait_until(lambda: is_paused(status))
-        reporter = StallReporter(StalledPulse(), status, issue("c"))
+        reporter = StallReporter(StalledSharedHeartbeat(), status, issue("c"))
 
         def report():
             with reporter._connect(receiver.address) as connection:

@@ -491,8 +491,8 @@ class RecordingBody:
     def __init__(self, data):
         self.data, self.read_as = data, []
 
-    async def read(self, *, is_authenticated):
-        self.read_as.append(is_authenticated)
+    async def read(self, *, is_known):
+        self.read_as.append(is_known)
         return self.data
 
 
@@ -526,7 +526,7 @@ async def test_write_fails_if_its_mount_is_upgraded_or_disabled_during_the_reque
 
     async def write_during(operation, path, **change):
         class InterruptedBody(RecordingBody):
-            async def read(self, *, is_authenticated):
+            async def read(self, *, is_known):
                 await node.request(operation, path, **change)
                 return self.data
 
@@ -566,7 +566,7 @@ async def test_write_fails_if_its_mount_is_replaced_by_one_of_the_same_type_duri
     await node.request("update", "sys/mounts/kv", type="kv")
 
     class InterruptedBody(RecordingBody):
-        async def read(self, *, is_authenticated):
+        async def read(self, *, is_known):
             await node.request("delete", "sys/mounts/kv")
             await node.request("update", "sys/mounts/kv", type="kv")
             return self.data

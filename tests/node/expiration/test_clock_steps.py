@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.harness.due_work import revoke_all_due, visit_all_due
+from support.harness.due_work import revoke_all_due, run_due_jobs
 from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
@@ -41,7 +41,7 @@ class Rotations:
     async def count_after(self, seconds):
         self.node.time += seconds
         await revoke_all_due(self.node.core.components.expiration)
-        await visit_all_due(self.node.core.namespaces.scheduler)
+        await run_due_jobs(self.node.core.namespaces.scheduler)
         return self.count
 
 

@@ -42,8 +42,8 @@ class FakeCluster:
             raise Unavailable("no other voter could take over")
         self.events.append("step-down")
 
-    def set_silent(self, *, is_silent):
-        self.events.append("silent" if is_silent else "audible")
+    def set_isolated(self, *, is_isolated):
+        self.events.append("isolated" if is_isolated else "connected")
 
     async def start(self, kind, seconds=0):
         create_mount = partial(build_mount_entry, self.node.core.components, MOUNT_PATH, {"type": "kv"}, is_auth=False)
@@ -75,7 +75,7 @@ async def cluster(monkeypatch):
 async def test_silence_drill_completes_after_its_duration_and_its_mount_expires(cluster):
     await cluster.start("silence", 1)
     assert (await cluster.wait_for_outcome()).state == "completed"
-    assert cluster.events == ["silent", "audible"]
+    assert cluster.events == ["isolated", "connected"]
     assert cluster.has_mount
     with pytest.raises(BadRequest, match="less than a minute ago"):
         await cluster.start("step-down")
@@ -89,14 +89,14 @@ async def test_silence_drill_stops_when_a_standby_fails(cluster):
     await wait_until(lambda: cluster.events)
     cluster.reachable.remove("n2")
     assert (await cluster.wait_for_outcome()).abort_reason == "another node failed: n2 at two:8201"
-    assert cluster.events == ["silent", "audible"]
+    assert cluster.events == ["isolated", "connected"]
 
 
 async def test_stopping_the_drill_service_aborts_a_silence_drill(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
     await cluster.drills.stop()
-    assert cluster.events == ["silent", "audible"]
+    assert cluster.events == ["isolated", "connected"]
 
 
 SPOILERS = {

@@ -41,19 +41,19 @@ async def test_echo_does_not_override_an_operators_non_voter_setting(roster) -> 
 
 
 async def test_time_without_an_echo_is_counted_only_since_this_node_became_active(roster, clock) -> None:
-    assert roster.silence_seconds("a") is None
+    assert roster.measure_echo_age("a") is None
     await roster.store_record("a", RECORD)
     clock[0] += 7
-    assert roster.silence_seconds("a") == 7
+    assert roster.measure_echo_age("a") == 7
     roster.reset_echo_times()
-    assert roster.silence_seconds("a") is None
+    assert roster.measure_echo_age("a") is None
 
 
 async def test_deleting_a_record_also_clears_its_echo_time(roster) -> None:
     await roster.store_record("a", RECORD)
     await roster.delete_record("a")
     assert roster.find("a") == NodeRecord()
-    assert roster.silence_seconds("a") is None
+    assert roster.measure_echo_age("a") is None
 
 
 @pytest.mark.parametrize("field", ["api_address", "cluster_address", "hostname", "version"])

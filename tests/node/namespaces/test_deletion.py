@@ -191,7 +191,7 @@ async def test_periodic_work_does_not_run_in_a_namespace_that_is_being_deleted(n
     await start_blocked_deletion(node)
     monkeypatch.setattr(type(node.core.periodic), "run_hooks", run_hooks)
     for name in ("a", "b"):
-        await tree.scheduler._visit(DueWork(0.0, node.ids[name], WorkKind.PERIODIC, ""))
+        await tree.scheduler._do_work(DueWork(0.0, node.ids[name], WorkKind.PERIODIC, ""))
     assert visited == ["a"]
 
 
@@ -222,7 +222,7 @@ async def test_namespace_that_is_being_deleted_cannot_be_reached_from_its_parent
 
 async def test_later_request_without_force_does_not_cancel_a_forced_deletion(node, monkeypatch):
     await start_blocked_deletion(node)
-    monkeypatch.setattr(node.core.namespaces.scheduler, "_start_visit", lambda _work: False)
+    monkeypatch.setattr(node.core.namespaces.scheduler, "_start_job", lambda _work: False)
     await node.request("delete", "sys/namespaces/b", force=True)
     await node.request("delete", "sys/namespaces/b")
     assert node.core.namespaces.store.get(node.ids["b"]).is_forced

@@ -18,7 +18,7 @@ class SlowBody:
         self.is_awaited = asyncio.Event()
         self.may_continue = asyncio.Event()
 
-    async def read(self, *, is_authenticated):
+    async def read(self, *, is_known):
         self.is_awaited.set()
         await self.may_continue.wait()
         return self.data

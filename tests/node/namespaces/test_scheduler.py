@@ -123,7 +123,7 @@ async def test_failed_lease_expiry_in_one_namespace_is_retried_later_and_does_no
     assert not node.accounts.existing
 
 
-async def test_visit_is_skipped_if_its_work_was_completed_after_it_was_listed(node):
+async def test_job_is_skipped_if_its_work_was_completed_after_it_was_listed(node):
     await node.request("read", "a/accounts/creds")
     tree = node.core.namespaces
     with tree.store.transaction() as tx:
@@ -134,5 +134,5 @@ async def test_visit_is_skipped_if_its_work_was_completed_after_it_was_listed(no
     await run_due_work(node)
     opened_count = tree.opened_count
     for work in listed_work:
-        await tree.scheduler._visit(work)
+        await tree.scheduler._do_work(work)
     assert tree.opened_count == opened_count

@@ -13,7 +13,7 @@ from strongroom_node.policy.acl_cache import ACLCache, PolicyCacheBudgets, Polic
 from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.names.spelling import Spelling, fold_name
+from strongroom_node.sdk.names.canonical import PathCanonicalizer, fold_name
 
 BUDGET_BYTES = 1 << 20
 
@@ -92,7 +92,7 @@ def test_acls_derived_from_one_policy_set_stay_within_their_memory_limit(kind, m
             identity = IdentityContext("e" if "spellings" in kind else f"e{number}", "*" if kind == "denials" else "x")
             acl = cache.get_acl(("p",), identity)
             if "spellings" in kind:
-                acl.with_spelling(Spelling(1, fold=fold_name, mount=f"m{number}/"))
+                acl.with_canonical_names(PathCanonicalizer(1, fold=fold_name, mount=f"m{number}/"))
 
     assert measure_retained_bytes(use_cache) < 0.6 * BUDGET_BYTES
 
@@ -125,14 +125,14 @@ async def test_policy_that_changes_while_it_is_compiled_is_not_compiled_inline()
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
 async def test_large_policy_is_compiled_for_a_case_insensitive_path_on_a_thread(prefix, monkeypatch):
-    threads, compile_spelling = [], RuleTable.compile_spelling
+    threads, compile_canonical = [], RuleTable.compile_canonical
 
     def record_thread(table, *args):
         if len(table.rules) > 400:
             threads.append(threading.current_thread().name)
-        return compile_spelling(table, *args)
+        return compile_canonical(table, *args)
 
-    monkeypatch.setattr(RuleTable, "compile_spelling", record_thread)
+    monkeypatch.setattr(RuleTable, "compile_canonical", record_thread)
     async with running_node() as node:
         await create_namespaces(node, "a")
         token = await create_token(node, "", build_policy(prefix + "sys/policies/acl/DefaultN", 500).replace("t0", "t"))

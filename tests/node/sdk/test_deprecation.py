@@ -207,3 +207,9 @@ def test_function_accepts_a_deprecated_keyword_with_a_warning():
     assert wait("a", timeout=2) == wait("a", 2) == ("a", 2)
     with pytest.warns(DeprecationWarning, match="use timeout$"):
         assert wait("a", delay=2) == ("a", 2)
+
+
+@pytest.mark.parametrize(("members", "expected"), [({}, False), ({"tells_case": property(lambda _: True)}, True)])
+def test_plugin_that_overrides_tells_case_has_case_sensitive_names(members, expected):
+    plugin_class = type("Plugin", (Engine,), members)
+    assert object.__new__(plugin_class).has_case_sensitive_names is expected

@@ -21,8 +21,8 @@ from strongroom_node.server.diagnosis import CHECKS, diagnose
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.server.self_init import initializer, staging
+from strongroom_node.server.self_init.polling import poll_nodes, precheck_stanzas
 from strongroom_node.server.self_init.requests import RequestFailed, send_request
-from strongroom_node.server.self_init.survey import precheck_stanzas, survey_nodes
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown
@@ -190,7 +190,7 @@ async def test_node_that_starts_joining_a_cluster_during_self_init_commits_nothi
 async def test_initialized_peer_counts_as_a_cluster_member_regardless_of_its_self_init_state(is_initialized, state):
     async with ScriptedServer() as peer:
         peer.script("sys/seal-status", respond(200, {"initialized": is_initialized, "self_init": {"state": "empty"}}))
-        assert await survey_nodes([JoinTarget(peer.address)]) == {peer.address: NodeReport(state)}
+        assert await poll_nodes([JoinTarget(peer.address)]) == {peer.address: NodeReport(state)}
 
 
 def format_token_source(source):

@@ -78,17 +78,17 @@ async def test_replayed_request_is_not_executed_again(pair):
     [link] = context.store.state.links.values()
     keys = context.load_keys(link.private_keys)
 
-    def seal(ticket):
-        request = LinkRequest(b"nonce", ticket, context.build_view(), Announce())
+    def seal(replay_nonce):
+        request = LinkRequest(b"nonce", replay_nonce, context.build_site_status(), Announce())
         return keys.seal(link.peer_keys, REQUEST, msgspec.msgpack.encode(request))
 
     async def send(message):
         response = await pair.east.core.replication.handle_link_message(message)
         return msgspec.msgpack.decode(keys.open(link.peer_keys, RESPONSE, response.body), type=LinkResponse)
 
-    recorded = seal((await send(seal(b""))).ticket)
+    recorded = seal((await send(seal(b""))).replay_nonce)
     assert (await send(recorded)).view is not None
-    assert (await send(recorded)).body.needs_ticket
+    assert (await send(recorded)).body.needs_replay_nonce
     for message in (b"", recorded[:-1] + bytes([recorded[-1] ^ 1])):
         with pytest.raises(BadRequest):
             await send(message)

@@ -68,12 +68,12 @@ async def test_replication_link_serves_nothing_before_its_activation(peer):
 
 async def test_activation_is_rejected_for_an_older_format_or_the_primarys_own_cluster_id(pair, peer, monkeypatch):
     context = pair.west.core.replication.context
-    view = context.build_view()
+    site_status = context.build_site_status()
     for changes, reason in (
-        ({"format": view.format - 1}, "older version"),
+        ({"format": site_status.format - 1}, "older version"),
         ({"site": pair.east.core.replication.context.site_id}, "same cluster ID"),
     ):
-        monkeypatch.setattr(context, "build_view", lambda changes=changes: replace(view, **changes))
+        monkeypatch.setattr(context, "build_site_status", lambda changes=changes: replace(site_status, **changes))
         await peer.expect_rejection(peer.activation, reason)
 
 
@@ -147,9 +147,9 @@ async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):
     call = client.call
 
     async def drop_last_byte(*arguments):
-        body, view = await call(*arguments)
+        body, site_status = await call(*arguments)
         is_last_part = isinstance(body, CopyPart) and body.position is not None
-        return replace(body, data=body.data[:-1]) if is_last_part else body, view
+        return replace(body, data=body.data[:-1]) if is_last_part else body, site_status
 
     monkeypatch.setattr(client, "call", drop_last_byte)
     monkeypatch.setattr(sender, "COPY_PART_BYTES", 1 << 30)

@@ -38,7 +38,7 @@ class Peer:
     def __init__(self, pair, token):
         self.east = pair.east
         self.client = pair.west.core.replication.client
-        self.view = pair.west.core.replication.context.build_view()
+        self.site_status = pair.west.core.replication.context.build_site_status()
         private_keys = os.urandom(KEYS_BYTES)
         self.keys = LinkKeys(private_keys)
         self.link = Link(
@@ -49,7 +49,7 @@ class Peer:
             peer_keys=token.public_keys,
             peer_addresses=token.addresses,
         )
-        self.ticket = b""
+        self.replay_nonce = b""
         self.envelopes = []
 
     async def call(self, body):
@@ -59,12 +59,12 @@ class Peer:
         return self.envelopes
 
     async def send(self, body, session=None, key_share=b""):
-        request = msgpack.encode(LinkRequest(b"nonce", self.ticket, self.view, body, key_share))
+        request = msgpack.encode(LinkRequest(b"nonce", self.replay_nonce, self.site_status, body, key_share))
         message = session.seal(request) if session else self.keys.seal(self.link.peer_keys, REQUEST, request)
         encrypted = (await self.east.core.replication.handle_link_message(message)).body
         plaintext = session.open(encrypted) if session else self.keys.open(self.link.peer_keys, RESPONSE, encrypted)
         response = msgpack.decode(plaintext, type=LinkResponse)
-        self.ticket = response.ticket
+        self.replay_nonce = response.replay_nonce
         return response
 
     def create_agreement(self):
@@ -72,7 +72,7 @@ class Peer:
 
     async def start_session(self, body=None):
         agreement = self.create_agreement()
-        await self.send(Announce())  # obtains a ticket
+        await self.send(Announce())  # obtains a replay nonce
         response = await self.send(body or Announce(), key_share=agreement.key_share)
         return agreement.derive_client_session(response.key_share, time.monotonic())
 
@@ -140,10 +140,10 @@ async def test_expired_session_is_not_used_by_the_client_and_is_rejected_by_the_
 
 async def test_replayed_request_in_a_session_is_not_executed(peer):
     session = await peer.start_session()
-    ticket = peer.ticket
+    replay_nonce = peer.replay_nonce
     assert (await peer.send(Announce(), session)).body == Acknowledgment()
-    peer.ticket = ticket
-    assert (await peer.send(Announce(), session)).body.needs_ticket
+    peer.replay_nonce = replay_nonce
+    assert (await peer.send(Announce(), session)).body.needs_replay_nonce
 
 
 async def test_replayed_response_in_a_session_is_rejected_and_ends_the_session(peer, monkeypatch):
@@ -177,7 +177,7 @@ async def test_pull_that_waits_while_the_primary_is_sealed_is_not_reported_as_re
     async def seal(*_arguments):
         await east.core.replication.close()
 
-    await peer.send(Announce())  # obtains a ticket
+    await peer.send(Announce())  # obtains a replay nonce
     monkeypatch.setattr(east.store.history, "wait_for_entry", seal)
     with pytest.raises(Sealed):
         await peer.send(Pull(east.core.replication.context.build_end_position(), b"", may_wait=True))
@@ -188,9 +188,9 @@ async def test_session_cannot_start_another_session(peer):
     assert not (await peer.send(Announce(), session, peer.create_agreement().key_share)).key_share
 
 
-async def test_request_without_a_ticket_or_before_the_activation_starts_no_session(pair, peer):
+async def test_request_without_a_replay_nonce_or_before_the_activation_starts_no_session(pair, peer):
     pending = Peer(pair, decode_token(await pair.issue_token(pair.east, "north")))
-    await pending.send(Announce())  # obtains a ticket
+    await pending.send(Announce())  # obtains a replay nonce
     for sender in (peer, pending):
         assert not (await sender.send(Announce(), key_share=sender.create_agreement().key_share)).key_share
 
@@ -209,7 +209,7 @@ async def test_demotion_fencing_and_sealing_end_the_session(pair, peer, event):
     if event == "demotion":
         await east.dr("primary/demote")
     elif event == "fencing":
-        peer.view = replace(peer.view, timelines=(Timeline(2, Position("west"), is_exact=False),))
+        peer.site_status = replace(peer.site_status, timelines=(Timeline(2, Position("west"), is_exact=False),))
         await peer.send(Announce(), session)
         assert east.phase == "fenced"
     else:

@@ -14,7 +14,7 @@ from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sites.admission import CoreSiteGate
 from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_server import TOKEN_USED, UNKNOWN_LINK, LinkServer
-from strongroom_node.sites.messages import Activate, Announce, LinkRequest, Shipment, SiteView
+from strongroom_node.sites.messages import Activate, Announce, LinkRequest, Shipment, SiteStatus
 from strongroom_node.sites.receiver import LogReceiver
 from strongroom_node.sites.roles import promote
 from strongroom_node.sites.state import Link, Phase, Progress, SiteState
@@ -72,8 +72,8 @@ def _no_keyring(monkeypatch):
     monkeypatch.setattr("strongroom_node.sites.receiver.hash_keyring", lambda _keyring: b"")
 
 
-def build_view(*timelines, phase=Phase.RUNNING):
-    return SiteView("west", phase, timelines, (), 3)
+def build_site_status(*timelines, phase=Phase.RUNNING):
+    return SiteStatus("west", phase, timelines, (), 3)
 
 
 def create_gate(site, rule=OnSecondary.DEFAULT, *, knows_later_timeline=False):
@@ -86,9 +86,9 @@ def create_gate(site, rule=OnSecondary.DEFAULT, *, knows_later_timeline=False):
 @pytest.mark.parametrize("phase", Phase)
 def test_only_a_running_or_demoted_primary_is_superseded_and_only_by_a_later_timeline(phase):
     state = create_site(phase).store.state
-    assert is_superseded(state, build_view(FIRST, SECOND)) == (phase in {Phase.RUNNING, Phase.DEMOTED})
-    assert not is_superseded(state, build_view(FIRST))
-    assert not is_superseded(state, build_view())
+    assert is_superseded(state, build_site_status(FIRST, SECOND)) == (phase in {Phase.RUNNING, Phase.DEMOTED})
+    assert not is_superseded(state, build_site_status(FIRST))
+    assert not is_superseded(state, build_site_status())
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_only_a_running_or_demoted_primary_is_superseded_and_only_by_a_later_tim
 )
 async def test_site_follows_without_a_full_copy_only_after_a_switchover_to_that_peer(phase, latest, expected):
     site = create_site(phase)
-    await apply_peer_status(site, LINK, build_view(FIRST, latest))
+    await apply_peer_status(site, LINK, build_site_status(FIRST, latest))
     state = site.store.state
     assert state.phase is expected
     assert state.needs_snapshot == state.needs_report == (expected is Phase.FENCED)
@@ -112,7 +112,7 @@ async def test_site_follows_without_a_full_copy_only_after_a_switchover_to_that_
 async def test_message_in_flight_of_a_revoked_secondary_cannot_fence_the_primary(link):
     site = create_site(Phase.RUNNING, link)
     before = site.store.state
-    await apply_peer_status(site, LINK, build_view(FIRST, SECOND))
+    await apply_peer_status(site, LINK, build_site_status(FIRST, SECOND))
     assert site.store.state == before
 
 
@@ -128,12 +128,12 @@ async def test_message_in_flight_of_a_revoked_secondary_cannot_fence_the_primary
 async def test_activation_is_rejected_if_its_replication_link_changed_concurrently(link, message):
     server = LinkServer(create_site(Phase.RUNNING, link), None)
     with pytest.raises(BadRequest, match=message):
-        await server._activate(PENDING, b"peer", Activate(b"secret"), build_view())
+        await server._activate(PENDING, b"peer", Activate(b"secret"), build_site_status())
 
 
 async def test_activation_deletes_the_activation_secret_and_keeps_the_configured_ca():
     site = create_site(Phase.RUNNING, replace(PENDING, ca_certificates="operator"))
-    await LinkServer(site, None)._activate(PENDING, b"peer", Activate(b"secret", "secondary"), build_view())
+    await LinkServer(site, None)._activate(PENDING, b"peer", Activate(b"secret", "secondary"), build_site_status())
     link = site.store.state.links["west"]
     assert (link.peer_keys, link.secret_hash, link.ca_certificates) == (b"peer", b"", "operator")
 
@@ -141,17 +141,19 @@ async def test_activation_deletes_the_activation_secret_and_keeps_the_configured
 @pytest.mark.parametrize(("merged", "offered"), [("current", ""), ("earlier", "current")])
 async def test_loss_report_is_resent_until_the_peer_has_merged_that_report(merged, offered):
     site = create_site(Phase.FENCED, own_report="current")
-    await LinkServer(site, None)._dispatch(LINK, LinkRequest(b"", b"", build_view(), Announce(merged)))
+    await LinkServer(site, None)._dispatch(LINK, LinkRequest(b"", b"", build_site_status(), Announce(merged)))
     assert site.store.state.own_report == offered
 
 
-async def test_ticket_of_one_link_is_invalid_on_another():
+async def test_replay_nonce_of_one_link_is_invalid_on_another():
     server = LinkServer(create_site(Phase.RUNNING), None)
-    server._issue_ticket(LINK)
-    ticket = server._issue_ticket(replace(LINK, id="north", public_keys=b"other"))
+    server._issue_replay_nonce(LINK)
+    replay_nonce = server._issue_replay_nonce(replace(LINK, id="north", public_keys=b"other"))
     assert (
-        await server._redeem_ticket_and_dispatch(LINK, b"peer", LinkRequest(b"", ticket, build_view(), Announce()))
-    ).needs_ticket
+        await server._redeem_replay_nonce_and_dispatch(
+            LINK, b"peer", LinkRequest(b"", replay_nonce, build_site_status(), Announce())
+        )
+    ).needs_replay_nonce
 
 
 @pytest.mark.parametrize("phase", Phase)
@@ -206,7 +208,7 @@ async def test_primary_issues_no_operation_token():
 async def pull(site, shipment, meanwhile=lambda: None):
     async def call(*_arguments):
         meanwhile()
-        return shipment, build_view(FIRST)
+        return shipment, build_site_status(FIRST)
 
     return await LogReceiver(site, SimpleNamespace(call=call)).pull(LINK, may_wait=False)
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import pytest
 from support.fakes.sync_clouds import TYPES, running_stores
-from support.harness.due_work import revoke_all_due, visit_all_due
+from support.harness.due_work import revoke_all_due, run_due_jobs
 from support.harness.node import Node, running_node
 from support.servers.moto import running_moto
 
@@ -47,7 +47,7 @@ class Synced:
         """Advance the clock, run the work that is due, and return the status of each association."""
         self.node.time += seconds
         await revoke_all_due(self.node.core.components.expiration)
-        await visit_all_due(self.node.core.namespaces.scheduler)
+        await run_due_jobs(self.node.core.namespaces.scheduler)
         return [entry["sync_status"] for entry in await self.read_entries()]
 
 

@@ -96,11 +96,11 @@ async def test_corrupt_record_does_not_hide_the_others(node):
 
 
 async def test_export_compiles_a_large_policy_for_each_mount_off_the_event_loop(monkeypatch):
-    threads, compile_spelling = set(), RuleTable.compile_spelling
+    threads, compile_canonical = set(), RuleTable.compile_canonical
 
     def record_thread(table, *args):
         threads.add(threading.current_thread())
-        return compile_spelling(table, *args)
+        return compile_canonical(table, *args)
 
     paths = ["sys/settings", "auth/+/role/a", *(f"+/other{number}" for number in range(500))]
     async with running_node() as node:
@@ -109,7 +109,7 @@ async def test_export_compiles_a_large_policy_for_each_mount_off_the_event_loop(
         for name in "ab":
             await node.request("update", f"auth/approle/role/{name}")
         token = await node.token("large")
-        monkeypatch.setattr(RuleTable, "compile_spelling", record_thread)
+        monkeypatch.setattr(RuleTable, "compile_canonical", record_thread)
         assert list((await node.request("read", "sys/settings", token)).data["settings"]) == ["auth/approle/role/a"]
     assert threads
     assert threading.current_thread() not in threads

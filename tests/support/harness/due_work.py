@@ -9,8 +9,8 @@ async def revoke_all_due(worker):
             return next_due_time
 
 
-async def visit_all_due(scheduler):
+async def run_due_jobs(scheduler):
     """Do the work that is due in all namespaces but root."""
-    await scheduler.start_due_visits()
-    while await scheduler._visits.join():
-        await scheduler.start_due_visits()
+    await scheduler.start_due_jobs()
+    while await scheduler._jobs.join():
+        await scheduler.start_due_jobs()

@@ -2,7 +2,7 @@
 
 import re
 
-from support.harness.due_work import revoke_all_due, visit_all_due
+from support.harness.due_work import revoke_all_due, run_due_jobs
 
 from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.sdk.errors import ClusterOnHold, RequestError
@@ -20,7 +20,7 @@ async def run_all_work(node, seconds=0.0):
     node.time += seconds
     await revoke_all_due(node.core.components.expiration)
     await node.core.periodic.run_hooks()
-    await visit_all_due(node.core.namespaces.scheduler)
+    await run_due_jobs(node.core.namespaces.scheduler)
 
 
 async def try_everything_on_hold(node, mount, leases=(), bodies=None):

@@ -4,7 +4,7 @@ import pathlib
 import sys
 from dataclasses import dataclass, field
 
-from support.harness.due_work import visit_all_due
+from support.harness.due_work import run_due_jobs
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import SystemUnreachable
@@ -39,7 +39,7 @@ async def request_in(node, header: str, operation: str, path: str, token: str = 
 async def run_due_work(node, seconds: float = 0.0) -> None:
     """Advance the clock, and do all work that is due in namespaces other than root."""
     node.time += seconds
-    await visit_all_due(node.core.namespaces.scheduler)
+    await run_due_jobs(node.core.namespaces.scheduler)
 
 
 def list_keys(node, prefix: str = "") -> list[str]:

@@ -181,5 +181,5 @@ class LeaderReplication:
         current_time = now()
         for name in self._configuration.members.voters:
             if name != self._context.name:
-                silence_seconds = current_time - self._raft.get_last_response_time(name, current_time)
-                self._context.stats.contact_seconds.observe(silence_seconds)
+                seconds_since_contact = current_time - self._raft.get_last_response_time(name, current_time)
+                self._context.stats.contact_seconds.observe(seconds_since_contact)

@@ -1,6 +1,6 @@
 """The ReadIndex protocol: the leader confirms its leadership, and followers query it, once per batch of reads.
 
-These messages are most of the traffic between writes, so they are handled on arrival, without a pump.
+These messages are most of the traffic between writes, so they are handled on arrival, outside the consensus loop.
 """
 
 from collections.abc import Callable
@@ -120,7 +120,7 @@ class ReadIndexProtocol:
     def handle_fast_path(self, peer: str, message: wire.Message) -> bool:
         """Handle a message on the fast path if it affects only pending reads. Return whether it was handled.
 
-        Between writes, all messages qualify. They skip the pump, which would be a third of the cost of a read.
+        Between writes, all messages qualify. They skip the iteration, which would be a third of the cost of a read.
         """
         match message:
             case wire.ReadRequest(term, request_number):

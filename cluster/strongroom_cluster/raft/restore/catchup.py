@@ -27,7 +27,7 @@ class CatchupHost(Protocol):
 
     @property
     def wake(self) -> Callable[[], None]:
-        """Return the callback that schedules a pump."""
+        """Return the callback that schedules an iteration of the consensus loop."""
         ...
 
     def on_snapshot_installed(self, index: int, term: int) -> None:

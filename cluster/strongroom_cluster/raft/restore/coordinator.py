@@ -37,9 +37,9 @@ WINDOW_BYTES: Final = 8 * PART_BYTES
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
-# has not responded for `SILENT_ROUNDS_MAX` rounds.
+# has not responded for `ROUNDS_WITHOUT_RESPONSE_MAX` rounds.
 STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
-SILENT_ROUNDS_MAX: Final = 20
+ROUNDS_WITHOUT_RESPONSE_MAX: Final = 20
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
 REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
@@ -54,7 +54,7 @@ class RestoreHost(Protocol):
 
     @property
     def wake(self) -> Callable[[], None]:
-        """Return the callback that schedules a pump."""
+        """Return the callback that schedules an iteration of the consensus loop."""
         ...
 
     @property
@@ -158,7 +158,7 @@ class RestoreCoordinator:
         self.delete_unreferenced()
         request.on_failed(reason)
 
-    def pump(self, current_time: float) -> None:
+    def run_iteration(self, current_time: float) -> None:
         """Advance the requested restore and delete abandoned staged states."""
         for peer in list(self._outgoing):
             if peer not in self._configuration.progress:
@@ -193,7 +193,7 @@ class RestoreCoordinator:
             has_stragglers = any(
                 peer in members
                 and outgoing.stage == request.stage
-                and outgoing.rounds_without_response <= SILENT_ROUNDS_MAX
+                and outgoing.rounds_without_response <= ROUNDS_WITHOUT_RESPONSE_MAX
                 for peer, outgoing in self._outgoing.items()
             )
             if has_stragglers and current_time - self._quorum_staged_at < STRAGGLER_TIMEOUT_SECONDS:

@@ -36,8 +36,8 @@ class ResponseCache:
             await self._leases.check_creator_token(key)
         if (finished := self._in_flight.get(key)) is not None:
             await finished.wait()
-            return self._look_up(key, request) or await self._fetch(key, request, send)
-        if (response := self._look_up(key, request)) is not None:
+            return self._lookup(key, request) or await self._fetch(key, request, send)
+        if (response := self._lookup(key, request)) is not None:
             return response
         self._in_flight[key] = asyncio.Event()
         try:
@@ -52,9 +52,9 @@ class ResponseCache:
         if self._static_secrets is not None:
             self._static_secrets.evict(eviction)
 
-    def _look_up(self, key: str, request: ProxyRequest) -> Response | None:
-        response = None if self._leases is None else self._leases.look_up(key)
-        return response or (None if self._static_secrets is None else self._static_secrets.look_up(request))
+    def _lookup(self, key: str, request: ProxyRequest) -> Response | None:
+        response = None if self._leases is None else self._leases.lookup(key)
+        return response or (None if self._static_secrets is None else self._static_secrets.lookup(request))
 
     async def _fetch(self, key: str, request: ProxyRequest, send: Send) -> Response:
         forward = partial(self._forward, request, send)

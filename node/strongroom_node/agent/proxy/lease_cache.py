@@ -97,7 +97,7 @@ class LeaseCache:
         if record is not None and record.creator and not record.owner:
             await self._watchers.check_token(record.creator, record.namespace)
 
-    def look_up(self, key: str) -> Response | None:
+    def lookup(self, key: str) -> Response | None:
         """Return the cached response for a request's key, or None."""
         if (entry := self._entries.get(key)) is None:
             return None

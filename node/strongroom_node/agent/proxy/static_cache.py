@@ -78,7 +78,7 @@ class StaticSecretCache:
         self._entries: dict[_EntryKey, _Entry] = {}
         """The entries, least recently used first."""
 
-    def look_up(self, request: ProxyRequest) -> Response | None:
+    def lookup(self, request: ProxyRequest) -> Response | None:
         """Return the response that is cached for this token, provided that the watch on the secret is open."""
         entry_key = _EntryKey(request.token, request.namespace, request.api_path)
         entry = self._entries.get(entry_key)

@@ -104,7 +104,7 @@ class Regex:
             yield match
 
     def _expand(self, replacement: str, text: str, spans: _Spans) -> str:
-        def look_up(reference: re.Match[str]) -> str:
+        def lookup(reference: re.Match[str]) -> str:
             self._budget.spend(1)
             name = reference[1] or reference[2]
             if name is None:
@@ -115,7 +115,7 @@ class Regex:
             start, end = spans[index]
             return text[start:end]
 
-        return replace_matches(_REFERENCE, look_up, replacement)
+        return replace_matches(_REFERENCE, lookup, replacement)
 
 
 def _count_characters(encoded: bytes) -> int:

@@ -109,7 +109,7 @@ async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | 
     return listing(engine.view.list_page(prefix, *request.page))
 
 
-async def look_up(engine: AppRoleEngine, request: Request) -> Response | None:
+async def lookup(engine: AppRoleEngine, request: Request) -> Response | None:
     """Return the properties of a secret ID, or no response if it does not exist."""
     secret = find_secret_id(engine, _find_key_by_secret_id(engine, request))
     return None if secret is None else Response(data=_describe_secret_id(secret))
@@ -121,7 +121,7 @@ async def destroy(engine: AppRoleEngine, request: Request) -> Response | None:
     return None
 
 
-async def look_up_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
+async def lookup_accessor(engine: AppRoleEngine, request: Request) -> Response | None:
     """Return the properties of the secret ID with this accessor. Raise NotFound if there is none."""
     secret = find_secret_id(engine, _find_key_by_accessor(engine, request))
     if secret is None:
@@ -251,7 +251,7 @@ PATHS = (
     Path(
         "role/{role_name}/secret-id/lookup",
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
-        update=look_up,
+        update=lookup,
         response_fields=_LOOKUP_RESPONSE_FIELDS,
         help="Look up a secret ID.",
     ),
@@ -265,7 +265,7 @@ PATHS = (
     Path(
         "role/{role_name}/secret-id-accessor/lookup",
         fields=_ACCESSOR_FIELDS,
-        update=look_up_accessor,
+        update=lookup_accessor,
         response_fields=_LOOKUP_RESPONSE_FIELDS,
         help="Look up a secret ID by its accessor.",
     ),

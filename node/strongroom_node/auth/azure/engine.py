@@ -61,8 +61,8 @@ class AzureAuthEngine(AzureEngine[Config]):
     """A mount of the Azure auth method. As in Vault, its configuration takes precedence over the environment."""
 
     config_records = CONFIG
-    environment_variables: ClassVar = {**ENVIRONMENT_VARIABLES, "resource": "AZURE_AD_RESOURCE"}
-    prefers_environment_variables = False
+    variables: ClassVar = {**ENVIRONMENT_VARIABLES, "resource": "AZURE_AD_RESOURCE"}
+    prefers_variables = False
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)

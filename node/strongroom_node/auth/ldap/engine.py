@@ -81,10 +81,10 @@ class LDAPEngine(Engine):
         return next(iter(self.find_mappings(records, name).values()), None)
 
     @property
-    def tells_case(self) -> bool:
+    def has_case_sensitive_names(self) -> bool:
         """Return whether user and group names are case-sensitive. The SDK dictates this property's name."""
         return self.get_config().settings.case_sensitive_names
 
     def normalize_name(self, name: str) -> str:
         """Return a user or group name as it is stored: in lowercase, unless names are case-sensitive."""
-        return name if self.tells_case else name.lower()
+        return name if self.has_case_sensitive_names else name.lower()

@@ -16,7 +16,7 @@ def _require_lease_id(context: Context) -> str:
     return context.arguments[0]
 
 
-def _look_up_lease(context: Context) -> int:
+def _lookup_lease(context: Context) -> int:
     lease_id = _require_lease_id(context)
     response = context.call(f"error looking up lease id {lease_id}", "PUT", "sys/leases/lookup", {"lease_id": lease_id})
     return print_secret(context, response.envelope())
@@ -69,7 +69,7 @@ LOOKUP: Final = Command(
     """Shows when a lease was issued and when it expires.
 
     $ vault lease lookup database/creds/readonly/2f6a614c...""",
-    _look_up_lease,
+    _lookup_lease,
     flags=(FORMAT,),
     arguments_max=1,
 )

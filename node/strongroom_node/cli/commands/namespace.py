@@ -154,7 +154,7 @@ def _parse_limit(name: str, text: str) -> int:
     return int(match[1]) * units[match[2].lower()]
 
 
-def _look_up_namespace(context: Context) -> int:
+def _lookup_namespace(context: Context) -> int:
     context, name = _enter_parent_namespace(context)
     secret = context.call("Error looking up namespace", "GET", f"sys/namespaces/{name}", not_found_ok=True).envelope()
     if secret is None or secret.data is None:
@@ -234,7 +234,7 @@ LIMIT: Final = Command(
     arguments_max=1,
 )
 LOOKUP: Final = Command(
-    "[options] PATH", "Describes a namespace.", _look_up_namespace, flags=(FORMAT,), arguments_min=1, arguments_max=1
+    "[options] PATH", "Describes a namespace.", _lookup_namespace, flags=(FORMAT,), arguments_min=1, arguments_max=1
 )
 LOCK: Final = Command(
     "[options] [PATH]",

@@ -105,7 +105,7 @@ def _write_file(directory: str, name: str, text: str) -> str:
 
 def _connect_with_otp(context: Context, user: str, host: str, options: Sequence[str]) -> int:
     address = _resolve_host(host)
-    role = context.flags.get_string("role") or _look_up_role(context, address)
+    role = context.flags.get_string("role") or _lookup_role(context, address)
     body = {"username": user, "ip": address}
     response = context.call(
         "Error generating a one-time password", "PUT", f"{_get_mount_point(context)}/creds/{role}", body
@@ -137,7 +137,7 @@ def _resolve_host(host: str) -> str:
         raise CommandFailed(f"{host} cannot be resolved: {error.strerror}") from error
 
 
-def _look_up_role(context: Context, address: str) -> str:
+def _lookup_role(context: Context, address: str) -> str:
     """Return the only role that matches an IP address. Raises UsageFailed if there are none or several."""
     response = context.call(
         "Error looking for a role", "PUT", f"{_get_mount_point(context)}/lookup", {"ip": address}

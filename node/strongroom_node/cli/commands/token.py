@@ -12,7 +12,7 @@ from strongroom_node.cli.output import print_secret, print_value
 ACCESSOR: Final = Flag("accessor", "The argument is an accessor, not a token.", kind="bool")
 
 
-def _look_up_token(context: Context) -> int:
+def _lookup_token(context: Context) -> int:
     error_prefix = "Error looking up token"
     is_accessor = context.flags.get_bool("accessor")
     if is_accessor and not context.arguments:
@@ -112,7 +112,7 @@ LOOKUP: Final = Command(
 
     $ vault token lookup
     $ vault token lookup -accessor 9793c9b3-e04a-46f3-e7b8-748d7da248da""",
-    _look_up_token,
+    _lookup_token,
     flags=(FORMAT, ACCESSOR),
     arguments_max=1,
 )

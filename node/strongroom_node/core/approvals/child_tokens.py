@@ -15,13 +15,13 @@ _WILDCARD: Final = re.compile(r"[*+]")
 class ChildTokenAccess:
     """Estimates where a new token has access. If in doubt, it assumes access.
 
-    `has_spellings` returns whether a path contains a name with several spellings. `is_in_child_namespace` returns
+    `has_canonicalizer` returns whether a path contains a name with several spellings. `is_in_child_namespace` returns
     whether a path leads into a child namespace.
     """
 
     acl: ACL
     has_entity: bool
-    has_spellings: Callable[[str], bool]
+    has_canonicalizer: Callable[[str], bool]
     is_in_child_namespace: Callable[[str], bool]
 
     def may_reach(self, pattern: str) -> bool:
@@ -33,7 +33,7 @@ class ChildTokenAccess:
         if directory and self.is_in_child_namespace(directory):
             # The entity's groups there grant access that this ACL lacks, and so does creating a token there.
             return self.has_entity or self.acl.may_grant_below(directory.partition("/")[0] + "/")
-        if literal_prefix == pattern and not self.has_spellings(pattern):
+        if literal_prefix == pattern and not self.has_canonicalizer(pattern):
             return self._has_capabilities(pattern.removesuffix("/"), pattern.removesuffix("/") + "/")
         return not directory or self.acl.may_grant_below(directory)
 

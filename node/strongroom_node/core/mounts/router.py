@@ -12,7 +12,7 @@ from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.internal.named_paths import NamedPath, index_named_paths
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.path import Path, PathTable, Where
 from strongroom_node.sdk.request import Operation
 from strongroom_node.tokens.ttl import TTLLimits
@@ -61,10 +61,14 @@ class Route:
             return path
         return self.mount.path + named_path.build_path(named_path.read(matched[1]))
 
-    def find_spelling(self, path: Path) -> Spelling | None:
-        """Return the `Spelling` of the name in a declared path, or None if the name has only one spelling."""
+    def find_canonicalizer(self, path: Path) -> PathCanonicalizer | None:
+        """Return the canonicalizer of a declared path, or None if its names are compared exactly."""
         named_path = self.named_paths.get(id(path))
-        return None if named_path is None or self.engine.tells_case else named_path.spelling.with_mount(self.mount.path)
+        return (
+            None
+            if named_path is None or self.engine.has_case_sensitive_names
+            else named_path.spelling.with_mount(self.mount.path)
+        )
 
     def select_node(self, full_path: str, operation: Operation) -> Where:
         """Return which node should handle a request, based on this node's state."""
@@ -146,13 +150,13 @@ class Router:
         paths = () if route is None else route.table.paths
         return frozenset(f"sys/{path.pattern}" for path in paths if path.describes_caller)
 
-    def find_spelling(self, path: str) -> Spelling | None:
-        """Return `Route.find_spelling` for a full path, outside of a request."""
+    def find_canonicalizer(self, path: str) -> PathCanonicalizer | None:
+        """Return `Route.find_canonicalizer` for a full path, outside of a request."""
         route = self.find(path)
         if route is None or not route.named_paths:
             return None
         matched = route.match(path[len(route.mount.path) :], Operation.HELP)
-        return None if matched is None else route.find_spelling(matched[0])
+        return None if matched is None else route.find_canonicalizer(matched[0])
 
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path, or the server's limits if there is none."""

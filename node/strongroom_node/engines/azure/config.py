@@ -30,7 +30,7 @@ async def _write_config(engine: AzureSecretsEngine, request: Request) -> Respons
     config = await engine.write_config(request, Config())
     warnings = [
         f"{name} has no effect, because {variable} is set in the server's environment"
-        for name, variable in engine.environment_variables.items()
+        for name, variable in engine.variables.items()
         if getattr(config, name) not in {"", engine.get_setting(config, name)}
     ]
     return Response(warnings=warnings) if warnings else None

@@ -85,8 +85,8 @@ class AzureSecretsEngine(AzureEngine[Config]):
     """A mount of the Azure engine. As in Vault, the environment takes precedence over its configuration."""
 
     config_records = CONFIG
-    environment_variables: ClassVar = {**ENVIRONMENT_VARIABLES, "subscription_id": "AZURE_SUBSCRIPTION_ID"}
-    prefers_environment_variables = True
+    variables: ClassVar = {**ENVIRONMENT_VARIABLES, "subscription_id": "AZURE_SUBSCRIPTION_ID"}
+    prefers_variables = True
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)

@@ -76,30 +76,28 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     server = await database.get_server_info()
 
     display_name = request.auth.display_name if request.auth else ""
-    template = database.config.username_template
     username, is_username_random = generate_username(
-        template, database.plugin, display_name, role_name, engine.system.now()
+        database.config.username_template, database.plugin, display_name, role_name, engine.system.now()
     )
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
     internal = {**_build_revocation_data(role_name, role, username), **_build_location_data(role, database)}
     secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
     statement_seconds = database.plugin.statement_seconds
     may_outlast_timeout = server.may_outlast_timeout or statement_count > AWAITED_STATEMENTS_MAX
+    wait_seconds = statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STATEMENT_TIMEOUTS)
+    delay_seconds = max(SECOND_REVOCATION_DELAY_SECONDS, statement_seconds * statement_count)
     intent = engine.system.intend(
         request,
         secret,
         system=role.db_name,
-        wait_seconds=statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STATEMENT_TIMEOUTS),
-        second_revocation_seconds=max(SECOND_REVOCATION_DELAY_SECONDS, statement_seconds * statement_count)
-        if may_outlast_timeout
-        else 0.0,
+        wait_seconds=wait_seconds,
+        second_revocation_seconds=delay_seconds if may_outlast_timeout else 0.0,
     )
     mark = engine.mark_prefix + intent.lease_id
     if not is_username_random:
         secret.internal["mark"] = mark  # ownership mark: another user may have the same name
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
-
     key = build_user_key(role.db_name, username)
 
     def require_unused_name(source: StorageView | Transaction) -> None:
@@ -119,9 +117,8 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
         on_begin=reserve_name,
         on_drop=lambda tx: delete_user_entries(tx, role.db_name, [username]),
     )
-    await _create_user(
-        database, creation, partial(_build_creation_change, engine, database, role, values, verifier), mark
-    )
+    build_change = partial(_build_creation_change, engine, database, role, values, verifier)
+    await _create_user(database, creation, build_change, mark)
     secret.internal.pop("mark", None)
     response = await intent.settle(
         {"password": password, "username": username}, lambda tx: emit_events(engine, tx, role_name, "creds-create")

@@ -1,7 +1,7 @@
 """Decide which Raft node, if any, initializes a new cluster from its configuration. No I/O.
 
-Each uninitialized node repeatedly surveys all nodes in `retry_join`. If all are empty, the one with the lowest ID
-publishes a claim and surveys again. It is the founder if the same processes are all still empty, and none has a claim.
+Each uninitialized node repeatedly polls all nodes in `retry_join`. If all are empty, the one with the lowest ID
+publishes a claim and polls again. It is the founder if the same processes are all still empty, and none has a claim.
 ADR 0064 explains why there is at most one founder, and none while a cluster exists.
 """
 
@@ -31,27 +31,27 @@ class NodeReport(msgspec.Struct, frozen=True):
     """A random ID of the process. While a process runs, its storage never goes from having data to being empty."""
     is_non_voter: bool = False
     peers: tuple[str, ...] = ()
-    """The sorted IDs of all nodes in its last complete survey, including itself."""
+    """The sorted IDs of all nodes in its last complete poll, including itself."""
 
 
-Survey = Mapping[str, NodeReport | str]
+PollResults = Mapping[str, NodeReport | str]
 """For each `retry_join` address, the node's report or the reason why there is none."""
 
 
 class ElectionDecision(NamedTuple):
-    """The result of a survey. Without `is_founder` or a `reason` to wait, the next survey should follow at once."""
+    """The result of a poll. Without `is_founder` or a `reason` to wait, the next poll should follow at once."""
 
     is_founder: bool = False
     reason: str = ""
 
 
 class FounderElection:
-    """One process's part in the election. A survey must start after the previous one was passed to `decide`."""
+    """One process's part in the election. A poll must start after the previous one was passed to `decide`."""
 
     def __init__(self, node_id: str, incarnation: str, *, is_non_voter: bool = False) -> None:
         self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, is_non_voter)
         self._peers: tuple[str, ...] = ()
-        self._claim_incarnations: frozenset[str] | None = None  # the incarnations in the survey that led to the claim
+        self._claim_incarnations: frozenset[str] | None = None  # the incarnations in the poll that led to the claim
 
     def build_report(self, storage_state: NodeState) -> NodeReport:
         """Return this node's report, given the state of its storage."""
@@ -60,14 +60,14 @@ class FounderElection:
             self._identity, state=NodeState.CLAIMED if is_claimed else storage_state, peers=self._peers
         )
 
-    def decide(self, storage_state: NodeState, survey: Survey) -> ElectionDecision:
-        """Evaluate a survey, and publish or withdraw this node's claim. A founder keeps its claim until it exits."""
+    def decide(self, storage_state: NodeState, poll_results: PollResults) -> ElectionDecision:
+        """Evaluate a poll, and publish or withdraw this node's claim. A founder keeps its claim until it exits."""
         claim_incarnations, self._claim_incarnations = self._claim_incarnations, None
         if storage_state is NodeState.MEMBER:
             return ElectionDecision(reason="this node has started to join a cluster")
-        if reason := _find_possible_existing_cluster(survey):
+        if reason := _find_possible_existing_cluster(poll_results):
             return ElectionDecision(reason=reason)
-        reports = {address: report for address, report in survey.items() if isinstance(report, NodeReport)}
+        reports = {address: report for address, report in poll_results.items() if isinstance(report, NodeReport)}
         others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
         self._peers = tuple(sorted([self._identity.node_id, *(report.node_id for report in others)]))
         if reason := self._find_ambiguity(reports) or self._find_reason_to_defer(storage_state, others):
@@ -76,7 +76,7 @@ class FounderElection:
         return ElectionDecision(is_founder=claim_incarnations == self._claim_incarnations)
 
     def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
-        """Return why the surveyed nodes may not be all of the cluster's nodes, or ""."""
+        """Return why the polled nodes may not be all of the cluster's nodes, or ""."""
         # A load balancer may route each node to itself, and may be their common api_addr, so it cannot be detected.
         if len(reports) == 1:
             return (
@@ -107,16 +107,16 @@ class FounderElection:
         return ""
 
 
-def find_member(survey: Survey) -> str | None:
+def find_member(poll_results: PollResults) -> str | None:
     """Return the address of a node that belongs to a cluster, or None."""
-    for address, report in survey.items():
+    for address, report in poll_results.items():
         if isinstance(report, NodeReport) and report.state is NodeState.MEMBER:
             return address
     return None
 
 
-def _find_possible_existing_cluster(survey: Survey) -> str:
-    if (address := find_member(survey)) is not None:
+def _find_possible_existing_cluster(poll_results: PollResults) -> str:
+    if (address := find_member(poll_results)) is not None:
         return f"{address} belongs to a cluster, which this node will join when it has an unsealed, active node"
-    failures = [f"{address}: {report}" for address, report in survey.items() if isinstance(report, str)]
+    failures = [f"{address}: {report}" for address, report in poll_results.items() if isinstance(report, str)]
     return f"a cluster may already exist on {'; '.join(failures)}" if failures else ""

@@ -224,10 +224,10 @@ class DatabaseBackend(ClusterComponents):
         while True:
             await asyncio.sleep(ROSTER_EXPIRY_SECONDS / 10)
             for node_id in self.roster.all():
-                silence_seconds = self.roster.silence_seconds(node_id)
-                if silence_seconds is None:
-                    silence_seconds = time.monotonic() - started_at
-                if silence_seconds > ROSTER_EXPIRY_SECONDS:
+                echo_age_seconds = self.roster.measure_echo_age(node_id)
+                if echo_age_seconds is None:
+                    echo_age_seconds = time.monotonic() - started_at
+                if echo_age_seconds > ROSTER_EXPIRY_SECONDS:
                     await self.roster.delete_record(node_id)
                     _log.info("node record deleted after prolonged inactivity", node_id=node_id)
 
@@ -244,8 +244,8 @@ class DatabaseBackend(ClusterComponents):
         return {node: record.cluster_address.removeprefix("https://") for node, record in records.items()}
 
     def _has_recent_echo(self, node_id: str) -> bool:
-        silence_seconds = self.roster.silence_seconds(node_id)
-        return silence_seconds is not None and silence_seconds < 10 * ECHO_INTERVAL_SECONDS
+        echo_age_seconds = self.roster.measure_echo_age(node_id)
+        return echo_age_seconds is not None and echo_age_seconds < 10 * ECHO_INTERVAL_SECONDS
 
     def _after_apply(self, _index: int) -> None:
         """React to applied entries, which may contain new keys or the initialization."""
@@ -311,8 +311,8 @@ class DatabaseBackend(ClusterComponents):
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
         descriptions = []
         for node_id, record in sorted(self.roster.all().items()):
-            silence_seconds = None if node_id == self.node_id else self.roster.silence_seconds(node_id)
-            last_echo_time = None if silence_seconds is None else self._core.now() - silence_seconds
+            echo_age_seconds = None if node_id == self.node_id else self.roster.measure_echo_age(node_id)
+            last_echo_time = None if echo_age_seconds is None else self._core.now() - echo_age_seconds
             node = format_node(record, last_echo_time, is_active=node_id == self.log.leader)
             descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
         return descriptions

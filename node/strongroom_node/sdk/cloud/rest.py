@@ -27,7 +27,7 @@ from strongroom_client.common.backoff import Backoff
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
-from strongroom_node.sdk.deprecation import keep_released_names
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.response import WebDisconnected
@@ -249,6 +249,7 @@ class RESTClient:
             await self.clock.sleep(min(delay, remaining))
             delay = CONSISTENCY_BACKOFF.increase_delay(delay)
 
+    @renamed_parameters(seconds="timeout_seconds")
     def compute_deadline(self, timeout_seconds: float = CONSISTENCY_TIMEOUT_SECONDS) -> float:
         """Return a deadline for `retry_until_consistent`."""
         return self.clock.monotonic() + timeout_seconds

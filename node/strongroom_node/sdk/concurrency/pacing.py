@@ -13,6 +13,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from strongroom_node.sdk.deprecation import keep_released_names
+
 T = TypeVar("T")
 
 SLICE_RECORDS: Final = 100
@@ -71,3 +73,8 @@ def pre_encode_if_many_records(details: dict[str, Any], record_count: int) -> di
     This moves the encoding into the slices, and leaves the garbage collector few objects to visit.
     """
     return msgspec.Raw(msgspec.json.encode(details)) if record_count > PRE_ENCODE_THRESHOLD_RECORDS else details
+
+
+keep_released_names(
+    __name__, PLAIN_RECORDS_MAX="PRE_ENCODE_THRESHOLD_RECORDS", encode_if_many="pre_encode_if_many_records"
+)

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.fields import Field
-from strongroom_node.sdk.names.spelling import Spelling
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.path import Path
 
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
@@ -16,12 +16,12 @@ _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 class NamedPath(NamedTuple):
     """A declared path that contains a name with several spellings.
 
-    `field` is the field that captures the name, and `spelling` locates the name among the path's segments.
+    `field` is the field that captures the name, and `spelling` is the canonicalizer for that name.
     """
 
     path: Path
     field: str
-    spelling: Spelling
+    spelling: PathCanonicalizer
 
     def read(self, captured: dict[str, str]) -> dict[str, str]:
         """Return the values captured from the URL, with the name in canonical form."""
@@ -47,7 +47,7 @@ def _build_named_path(path: Path) -> NamedPath | None:
         return NamedPath(
             path,
             match[1],
-            Spelling(first_segment, None if match[2] else first_segment + 1, fold, declaration.has_slash),
+            PathCanonicalizer(first_segment, None if match[2] else first_segment + 1, fold, declaration.has_slash),
         )
     return None
 

@@ -207,4 +207,4 @@ def _parse_address(url: str) -> Address:
     return Address(url, parts.hostname, parts.port or _DEFAULT_PORTS[parts.scheme], parts.scheme == "ldaps")
 
 
-keep_released_names(__name__, fault_of_groupfilter="check_group_filter")
+keep_released_names(__name__, ALIASES="DEREF_ALIASES_VALUES", fault_of_groupfilter="check_group_filter")

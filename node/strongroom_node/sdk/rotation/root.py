@@ -233,4 +233,6 @@ TASK: Final = TaskType("rotate-root", _resume_rotation)
 DELETION_TASK: Final = TaskType("delete-root-key", _delete_key)
 TASKS: Final = (TASK, DELETION_TASK)
 
-keep_released_names(__name__, TASK_SECONDS="RESUME_DELAY_SECONDS")
+keep_released_names(
+    __name__, LOST_KEY_SECONDS="ORPHANED_KEY_DELETION_DELAY_SECONDS", TASK_SECONDS="RESUME_DELAY_SECONDS"
+)

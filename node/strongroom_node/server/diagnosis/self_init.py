@@ -6,7 +6,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
-from strongroom_node.server.self_init.survey import DISCOVERY_REASON, check_stanzas
+from strongroom_node.server.self_init.polling import DISCOVERY_REASON, check_stanzas
 from strongroom_node.storages.raft_settings import build_join_targets
 
 

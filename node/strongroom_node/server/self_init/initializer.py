@@ -19,14 +19,14 @@ from strongroom_node.runtime.cluster.database import DatabaseBackend
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
+from strongroom_node.server.self_init.polling import REPORT_FIELD, check_stanzas, poll_nodes
 from strongroom_node.server.self_init.staging import remove_staging_directory, stage_records
-from strongroom_node.server.self_init.survey import REPORT_FIELD, check_stanzas, survey_nodes
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import StorageError
 from strongroom_storage.log import Operation
 
 RETRY_INTERVAL_SECONDS: Final = 1.0
-"""The delay after a survey or an attempt that could not initialize."""
+"""The delay after a poll or an attempt that could not initialize."""
 
 _log = structlog.get_logger("server")
 
@@ -80,8 +80,8 @@ class SelfInitializer:
         if not isinstance(self._core.store, RaftStore):
             return True
         while not self._key_store.is_initialized:
-            survey = await survey_nodes(self._core.config.retry_join)
-            decision = self._election.decide(self._read_storage_state(), survey)
+            poll_results = await poll_nodes(self._core.config.retry_join)
+            decision = self._election.decide(self._read_storage_state(), poll_results)
             if decision.is_founder:
                 return True
             if decision.reason and not self._key_store.is_initialized:

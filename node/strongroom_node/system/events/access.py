@@ -19,7 +19,7 @@ from strongroom_node.sdk.token import TokenEntry
 
 
 class _NamespaceACL(NamedTuple):
-    """The caller's ACL in one namespace, and the router that knows the spellings of its paths."""
+    """The caller's ACL in one namespace, and the router that canonicalizes its paths."""
 
     acl: ACL
     router: Router
@@ -55,13 +55,13 @@ class TokenEventAccess:
             (acl, router), path = acls_by_namespace[event.namespace_id], event.path
             if acl.is_root or not path:
                 return acl.is_root
-            spelling = router.find_spelling(path)
+            canonicalizer = router.find_canonicalizer(path)
         except (NotFound, NamespaceLocked, PermissionDenied):  # also if the namespace is not a descendant
             return False
-        if spelling is not None:
-            if acl.list_slow_spellings(spelling):
+        if canonicalizer is not None:
+            if acl.list_slow_compilations(canonicalizer):
                 raise PolicyNotCompiled
-            acl, path = acl.with_spelling(spelling), spelling.canonicalize(path)
+            acl, path = acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path)
         decision = acl.check(Operation.LIST, path)
         return decision.allowed and ("*" in decision.event_types or matches_any(event.type, decision.event_types))
 
@@ -74,8 +74,8 @@ class TokenEventAccess:
     async def _compile(self, namespace_id: str, path: str) -> None:
         with suppress(NotFound, PermissionDenied), self._descendants.keep_open(namespace_id) as components:
             acl = await components.acl_resolver.load_acl(*self._authenticate(components))
-            if (spelling := components.router.find_spelling(path)) is not None:
-                await components.acl_resolver.load_spelling(acl, spelling)
+            if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
+                await components.acl_resolver.load_canonical_acl(acl, canonicalizer)
 
     def _get_namespace_acl(self, namespace_id: str) -> _NamespaceACL:
         components = self._descendants.open(namespace_id)

@@ -121,8 +121,8 @@ async def _load_acls(components: Components, request: Request, entry: TokenEntry
     acl = await components.acl_resolver.load_acl(entry, request.identity_policies)
     async for path in pace(paths, KEY_COST):
         with suppress(NotFound):  # the mount's plugin is not installed
-            if (spelling := components.router.find_spelling(path)) is not None:
-                await components.acl_resolver.load_spelling(acl, spelling)
+            if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
+                await components.acl_resolver.load_canonical_acl(acl, canonicalizer)
 
 
 async def _compute_watch_result(
@@ -206,17 +206,19 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
     A denial does not reveal whether the path exists. Raises PolicyNotCompiled.
     """
     try:
-        route, spelling = components.router.find(path), components.router.find_spelling(path)
+        route, canonicalizer = components.router.find(path), components.router.find_canonicalizer(path)
     except NotFound:  # the mount's plugin is not installed
         return _DENIED, 0
     operation = Operation.LIST if path.endswith("/") else Operation.READ
     match = None if route is None else route.match(path[len(route.mount.path) :], operation)
     declaration, captures = match or (None, {})
     if declaration is None or not (declaration.unauthenticated and declaration.record):
-        if spelling is not None and acl.list_slow_spellings(spelling):
+        if canonicalizer is not None and acl.list_slow_compilations(canonicalizer):
             raise PolicyNotCompiled
         path_acl, canonical_path = (
-            (acl, path) if spelling is None else (acl.with_spelling(spelling), spelling.canonicalize(path))
+            (acl, path)
+            if canonicalizer is None
+            else (acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path))
         )
         decision = path_acl.check(operation, canonical_path, fields={} if declaration is None else declaration.fields)
         if not decision.allowed or (declaration is not None and declaration.sudo and not decision.sudo):

@@ -46,8 +46,11 @@ async def _authorize(
     if request.auth is None:
         raise PermissionDenied
     acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-    if (spelling := components.router.find_spelling(path)) is not None:
-        acl, path = await components.acl_resolver.load_spelling(acl, spelling), spelling.canonicalize(path)
+    if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
+        acl, path = (
+            await components.acl_resolver.load_canonical_acl(acl, canonicalizer),
+            canonicalizer.canonicalize(path),
+        )
     decision, permission = acl.check(operation, path), acl.find_permission(operation, path)
     is_constrained = permission is not None and permission.is_constrained(operation)
     if not decision.allowed or is_constrained or (sudo and not decision.sudo):

@@ -107,7 +107,7 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
-    query, entry = parse_query(request), _look_up_token(components, request)
+    query, entry = parse_query(request), _lookup_token(components, request)
     proposed = parse_proposed_policies(components, request, caller_acl)
     namespace_id, path = components.descendants.locate(query.path)
     with components.descendants.keep_open(namespace_id) as target_components:
@@ -168,9 +168,13 @@ def route_query(components: Components, query: Query, caller_acl: ACL | None = N
     declaration = match[0]
     if declaration.exists is None and operations[0] in _WRITE_OPERATIONS:
         operations = (Operation.UPDATE,)  # without an existence check, every write is an update
-    spelling = route.find_spelling(declaration)
+    canonicalizer = route.find_canonicalizer(declaration)
     query = replace(
-        query, operations=operations, fields=declaration.fields, needs_sudo=declaration.sudo, spelling=spelling
+        query,
+        operations=operations,
+        fields=declaration.fields,
+        needs_sudo=declaration.sudo,
+        canonicalizer=canonicalizer,
     )
     return RoutedQuery(query, route, declaration)
 
@@ -191,7 +195,7 @@ def _find_route(components: Components, path: str, caller_acl: ACL | None) -> Ro
     return route if match is not None and match[0].unauthenticated else None
 
 
-def _look_up_token(components: Components, request: Request) -> TokenEntry | None:
+def _lookup_token(components: Components, request: Request) -> TokenEntry | None:
     """Return the token whose request is explained, or None if it is invalid."""
     has_token, has_accessor = request.has("token"), request.has("accessor")
     is_hypothetical = request.has("policies") or request.has("entity_id")
@@ -250,7 +254,9 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
         if not isinstance(text, str) or not name or name in IMMUTABLE:
             raise BadRequest("proposed_policies must map the names of writable policies to policy documents")
         path = f"sys/policies/acl/{name}"
-        query = Query(_WRITE_OPERATIONS, path, {"policy": text}, spelling=components.router.find_spelling(path))
+        query = Query(
+            _WRITE_OPERATIONS, path, {"policy": text}, canonicalizer=components.router.find_canonicalizer(path)
+        )
         if not is_allowed(caller_acl, query, Operation.UPDATE):
             raise deny_request(request)
         proposed[name] = StoredPolicy(name, decode_text(text))
@@ -278,8 +284,8 @@ def _explain_layers(
         return home.acl, explain(parsed[0], query, subject.layers[0].identity, now, home.acl), home.namespace
     results = []
     for layer, policies, compiled in zip(subject.layers, parsed, nested.layers, strict=True):
-        spelling = None if query.spelling is None else compiled.qualify_spelling(query.spelling)
-        qualified = replace(query, path=nested.qualify(compiled, query.path), spelling=spelling)
+        canonicalizer = None if query.canonicalizer is None else compiled.qualify_canonicalizer(query.canonicalizer)
+        qualified = replace(query, path=nested.qualify(compiled, query.path), canonicalizer=canonicalizer)
         results.append((explain(policies, qualified, layer.identity, now, compiled.acl), layer.namespace))
     explanation, namespace = min(results, key=lambda result: _PRECEDENCE.index(result[0].reason))
     # One namespace may grant "create", another "update", and a third may require approval.

@@ -86,8 +86,8 @@ class PathFilter:
             match = route.match(relative.removesuffix("/"), Operation.HELP)
             if match is not None and not match[0].captures:
                 return _PathAccess(is_listable=self.is_mount_visible(mount.path))
-            if match is not None and (spelling := route.find_spelling(match[0])) is not None:
-                acl, path = acl.with_spelling(spelling), spelling.canonicalize(path)
+            if match is not None and (canonicalizer := route.find_canonicalizer(match[0])) is not None:
+                acl, path = acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path)
         folder = get_folder(path)
         if is_explicitly_denied(acl, path) or is_explicitly_denied(acl, folder):
             return _DENIED

@@ -349,7 +349,7 @@ def test_node_that_lacks_acknowledged_entries_grants_no_vote_and_does_not_campai
     node, candidate = paused.followers
     node.journal.ack_watermark.has_missing_entries = True
     node.receive(paused.leader.name, wire.TimeoutNow(paused.term))
-    node.pump()
+    node.run_iteration()
     assert node.raft.term == paused.term
     node.on_disconnected(paused.leader.name)
     node.receive(candidate.name, wire.PreVoteRequest(paused.term + 1, paused.index, paused.term))

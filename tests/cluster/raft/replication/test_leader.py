@@ -13,7 +13,7 @@ def test_entry_commits_once_a_majority_of_voters_acknowledges_it_in_this_term(vo
     leader = paused.leader
     index = leader.propose(COMMAND, lambda _index: None)
     sync(leader)
-    leader.pump()
+    leader.run_iteration()
     paused.acknowledge(paused.learners[0], index)
     for follower in paused.followers:
         paused.acknowledge(follower, index - 1)
@@ -21,7 +21,7 @@ def test_entry_commits_once_a_majority_of_voters_acknowledges_it_in_this_term(vo
         paused.acknowledge(follower, index, term=paused.term - 1)
         leader.receive(follower.name, wire.AppendResponse(paused.term, index + 1, False, 1))
     for follower in paused.followers[:needed]:
-        leader.pump()
+        leader.run_iteration()
         assert leader.raft.commit_index == index - 1
         paused.acknowledge(follower, index)
     assert leader.raft.commit_index == index

@@ -31,10 +31,10 @@ def test_read_contacts_a_minimal_quorum_with_one_round_in_flight() -> None:
     world.run_for(0.1)
     sent_rounds, results = record_rounds(leader, world), []
     leader.request_read_index(results.append)
-    leader.pump()
+    leader.run_iteration()
     assert sorted(map(len, sent_rounds.values())) == [0, 1]
     leader.request_read_index(results.append)
-    leader.pump()
+    leader.run_iteration()
     # The second read waits for the response, and uses the next round.
     assert sorted(map(len, sent_rounds.values())) == [0, 1]
     assert world.run_for(0.04, lambda: len(results) == 2)
@@ -47,7 +47,7 @@ def test_read_is_confirmed_by_the_next_heartbeat_if_the_chosen_follower_is_unres
     world.run_for(0.1)
     sent_rounds, results = record_rounds(leader, world), []
     leader.request_read_index(results.append)
-    leader.pump()
+    leader.run_iteration()
     (chosen,) = [name for name, rounds in sent_rounds.items() if rounds]
     world._cut = {(chosen, leader.name), (leader.name, chosen)}
     assert world.run_for(0.15, lambda: bool(results))
@@ -60,7 +60,7 @@ def test_read_with_five_voters_contacts_two_followers() -> None:
     world.run_for(0.1)
     sent_rounds = record_rounds(leader, world)
     leader.request_read_index([].append)
-    leader.pump()
+    leader.run_iteration()
     assert sorted(map(len, sent_rounds.values())) == [0, 0, 1, 1]
 
 
@@ -159,7 +159,7 @@ def test_new_leader_serves_no_read_before_its_first_entry_is_applied() -> None:
     successor, voter = paused.followers
     term, results = paused.term + 1, []
     successor.receive(paused.leader.name, messages.TimeoutNow(paused.term))
-    successor.pump()
+    successor.run_iteration()
     successor.receive(voter.name, messages.Vote(term))
     assert successor.raft.is_leader
     assert not successor.may_propose
@@ -167,7 +167,7 @@ def test_new_leader_serves_no_read_before_its_first_entry_is_applied() -> None:
     number = paused.start_round(successor)
     successor.receive(voter.name, messages.AppendResponse(term, paused.index + 1, True, number))
     successor.receive(voter.name, messages.ReadRequest(term, 7))
-    successor.pump()
+    successor.run_iteration()
     assert not results
     assert not paused.take_sent(messages.ReadReply)
 
@@ -202,8 +202,8 @@ def test_follower_read_waits_until_its_index_is_applied_and_not_only_committed()
     follower.send_read_requests()
     (request,) = paused.take_sent(messages.ReadRequest)
     follower.receive(paused.leader.name, messages.ReadReply(paused.term, request.number, paused.index + 1))
-    follower.pump()
+    follower.run_iteration()
     assert not results
     sync(follower)
-    follower.pump()
+    follower.run_iteration()
     assert results == [paused.index + 1]

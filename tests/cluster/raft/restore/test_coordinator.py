@@ -337,7 +337,7 @@ def test_simulator_detects_log_replication_across_a_restore(monkeypatch: pytest.
 
 def acknowledge_stage(paused: PausedCluster, core, stage: bytes = STAGE, term_step: int = 0) -> None:
     paused.leader.receive(core.name, wire.StageAck(paused.term + term_step, stage, 0, True, False, 1))
-    paused.leader.pump()
+    paused.leader.run_iteration()
 
 
 def start_paused_restore(paused: PausedCluster) -> RestoreRequest:

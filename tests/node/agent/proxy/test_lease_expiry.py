@@ -52,9 +52,9 @@ async def cache(clock):
 
 async def test_lease_is_served_only_until_it_expires(cache, clock):
     clock.advance(TTL_SECONDS - 1)
-    assert cache.look_up("key") is not None
+    assert cache.lookup("key") is not None
     clock.advance(2)
-    assert cache.look_up("key") is None
+    assert cache.lookup("key") is None
 
 
 @pytest.mark.parametrize(("age_seconds", "count"), [(TTL_SECONDS - 1, 1), (TTL_SECONDS + 1, 0)])
@@ -74,13 +74,13 @@ async def test_leases_are_evicted_when_the_auto_auth_token_is_replaced(cache, to
 async def test_orphan_token_is_renewed_but_not_served_if_its_creator_is_revoked_during_the_request(clock):
     cache = create_cache(clock)
     await issue(cache, "auth/token/create-orphan", ORPHAN, lambda: cache.evict(Eviction("token", "auto")))
-    assert cache.look_up("key") is None
+    assert cache.lookup("key") is None
     assert [record.token for record in cache.list_records()] == ["orphan"]
 
 
 async def test_lease_is_not_served_at_the_moment_of_its_expiry(cache, clock):
     clock.advance(TTL_SECONDS)
-    assert cache.look_up("key") is None
+    assert cache.lookup("key") is None
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ async def test_eviction_applies_equally_to_cached_leases_and_to_responses_in_fli
     cache.evict(eviction)
     other = create_cache(clock)
     await issue(other, "db/creds/a", LEASE, lambda: other.evict(eviction))
-    assert [each.look_up("key") is None for each in (cache, other)] == [is_evicted] * 2
+    assert [each.lookup("key") is None for each in (cache, other)] == [is_evicted] * 2
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ def build_report(name, **changes):
     return NodeReport(**fields | {"peers": ("a", "b", "c")} | changes)
 
 
-def build_survey(**reports):
+def build_poll_results(**reports):
     return {
         f"http://{name}": report for name, report in ({name: build_report(name) for name in "abc"} | reports).items()
     }
@@ -20,16 +20,16 @@ def create_election(name="a", **options):
     return FounderElection(name, f"{name}1", **options)
 
 
-def decide_twice(election, survey, storage=EMPTY):
-    election.decide(storage, survey)
-    return election.decide(storage, survey)
+def decide_twice(election, poll_results, storage=EMPTY):
+    election.decide(storage, poll_results)
+    return election.decide(storage, poll_results)
 
 
-def test_node_with_the_lowest_id_becomes_founder_after_two_surveys_of_its_peers():
+def test_node_with_the_lowest_id_becomes_founder_after_two_polls_of_its_peers():
     election = create_election()
-    assert election.decide(EMPTY, build_survey()) == ElectionDecision()
+    assert election.decide(EMPTY, build_poll_results()) == ElectionDecision()
     assert election.build_report(EMPTY) == build_report("a", state=CLAIMED)
-    assert election.decide(EMPTY, build_survey(a=election.build_report(EMPTY))).is_founder
+    assert election.decide(EMPTY, build_poll_results(a=election.build_report(EMPTY))).is_founder
     assert election.build_report(EMPTY).state is CLAIMED
 
 
@@ -50,33 +50,33 @@ def test_node_without_retry_join_is_founder():
 )
 def test_founder_claim_is_withdrawn_unless_every_node_is_known_to_be_uninitialized(report, reason):
     election = create_election()
-    election.decide(EMPTY, build_survey())
-    decision = election.decide(EMPTY, build_survey(c=report))
+    election.decide(EMPTY, build_poll_results())
+    decision = election.decide(EMPTY, build_poll_results(c=report))
     assert not decision.is_founder
     assert reason in decision.reason
     assert election.build_report(EMPTY).state is EMPTY
 
 
-def test_peer_restart_between_two_surveys_requires_another_survey():
+def test_peer_restart_between_two_polls_requires_another_poll():
     election = create_election()
-    election.decide(EMPTY, build_survey())
-    restarted = build_survey(c=build_report("c", incarnation="c2"))
+    election.decide(EMPTY, build_poll_results())
+    restarted = build_poll_results(c=build_report("c", incarnation="c2"))
     assert election.decide(EMPTY, restarted) == ElectionDecision()
     assert election.decide(EMPTY, restarted).is_founder
 
 
 def test_node_that_has_started_to_join_is_never_founder():
-    assert "started to join" in decide_twice(create_election(), build_survey(), MEMBER).reason
+    assert "started to join" in decide_twice(create_election(), build_poll_results(), MEMBER).reason
 
 
 def test_node_with_a_higher_id_is_not_founder_unless_its_own_log_has_entries():
-    assert "node a has the lowest ID" in decide_twice(create_election("b"), build_survey()).reason
-    assert decide_twice(create_election("b"), build_survey(), CLAIMED).is_founder
+    assert "node a has the lowest ID" in decide_twice(create_election("b"), build_poll_results()).reason
+    assert decide_twice(create_election("b"), build_poll_results(), CLAIMED).is_founder
 
 
 def test_non_voter_is_not_founder():
-    assert "node b has the lowest ID" in decide_twice(create_election(is_non_voter=True), build_survey()).reason
-    assert decide_twice(create_election("b"), build_survey(a=build_report("a", is_non_voter=True))).is_founder
+    assert "node b has the lowest ID" in decide_twice(create_election(is_non_voter=True), build_poll_results()).reason
+    assert decide_twice(create_election("b"), build_poll_results(a=build_report("a", is_non_voter=True))).is_founder
 
 
 @pytest.mark.parametrize("report", [build_report("a", peers=("a",)), build_report("b", peers=("a", "b"))])

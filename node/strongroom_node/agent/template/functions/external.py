@@ -97,7 +97,7 @@ class ExternalFunctions:
         """Return the functions of this evaluation by name."""
         return {name: MethodType(method, self) for name, method in DEPENDENCY_FUNCTIONS.items()}
 
-    def _look_up(self, dependency: Dependency) -> Any:
+    def _lookup(self, dependency: Dependency) -> Any:
         if dependency not in self._used:
             if len(self._used) >= DEPENDENCIES_MAX:
                 raise FunctionError(f"the template has more than {DEPENDENCIES_MAX:,} dependencies")
@@ -117,12 +117,12 @@ class ExternalFunctions:
         """Read a path, or write to it if `key=value` arguments follow."""
         if len(arguments) > 1:
             data = _parse_pairs(arguments[1:])
-            return self._look_up(SecretWrite(_parse_path(arguments[0].strip(), "write"), data))
-        return self._look_up(SecretRead(*_split_query(arguments[0]))) if arguments else None
+            return self._lookup(SecretWrite(_parse_path(arguments[0].strip(), "write"), data))
+        return self._lookup(SecretRead(*_split_query(arguments[0]))) if arguments else None
 
     def list_secrets(self, path: str) -> StringList:
         """List the keys below a path, sorted."""
-        keys = self._look_up(SecretList(_parse_path(path.strip(), "list"))) if path else None
+        keys = self._lookup(SecretList(_parse_path(path.strip(), "list"))) if path else None
         return StringList(sorted(keys)) if keys else NilStringList()
 
     def issue_certificate(self, *arguments: str) -> Any:
@@ -131,23 +131,23 @@ class ExternalFunctions:
             return None
         data = _parse_pairs(arguments[1:])
         path, _ = _split_query(arguments[0])
-        return self._look_up(PKICertificate(path, data, self._options.certificate_destinations))
+        return self._lookup(PKICertificate(path, data, self._options.certificate_destinations))
 
     def read_file(self, path: str) -> str:
         """Return the contents of a local file."""
         if path and not path.strip():
             raise FunctionError('file: invalid format: ""')
-        return (path and self._look_up(FileContents(path.strip(), self._options.sandbox_path))) or ""
+        return (path and self._lookup(FileContents(path.strip(), self._options.sandbox_path))) or ""
 
     def run_plugin(self, program: str, *arguments: str) -> str:
         """Return the output of a program."""
         if not program:
             return ""
-        return self._look_up(PluginOutput(program, tuple(filter(None, map(str.strip, arguments))))) or ""
+        return self._lookup(PluginOutput(program, tuple(filter(None, map(str.strip, arguments))))) or ""
 
     def resolve_address(self, *words: str) -> str:
         """Return an address of this host."""
-        return self._look_up(HostAddress(" ".join(words))) or ""
+        return self._lookup(HostAddress(" ".join(words))) or ""
 
     def write_file(self, path: str, user: str, group: str, mode: str, *arguments: str) -> str:
         """Request a file write. `arguments` are optional flags (`append`, `newline`), then the contents."""

@@ -183,10 +183,8 @@ async def _issue_certificate(
         signing_issuer = resolve_signing_issuer(
             engine, request.get("issuer_ref") if request.relative.startswith("issuer/") else role.issuer_ref
         )
-    cert_request, limits = (
-        parse_certificate_request(request, role, csr, is_verbatim=is_verbatim),
-        engine.get_validity_limits(signing_issuer.issuer),
-    )
+    cert_request = parse_certificate_request(request, role, csr, is_verbatim=is_verbatim)
+    limits = engine.get_validity_limits(signing_issuer.issuer)
     decision = await evaluate_against_role(
         engine,
         expand_role_templates(engine, request, role),

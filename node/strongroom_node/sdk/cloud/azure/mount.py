@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from strongroom_node.sdk.cloud.azure.client import AzureClient, AzureCredentials, create_rest_client, find_environment
+from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Ignored, Int, Text, Unsupported
@@ -118,9 +119,9 @@ class AzureEngine(Engine, Generic[Config]):
     """A mount that calls Azure with the credentials in its configuration."""
 
     config_records: Records[Config]
-    environment_variables: ClassVar[Mapping[str, str]]
+    variables: ClassVar[Mapping[str, str]]
     """The environment variable of each setting. The variables apply only to mounts in the root namespace."""
-    prefers_environment_variables: ClassVar[bool]
+    prefers_variables: ClassVar[bool]
     """Whether an environment variable takes precedence over the stored configuration."""
 
     def __init__(self, context: MountContext) -> None:
@@ -166,14 +167,8 @@ class AzureEngine(Engine, Generic[Config]):
     def get_setting(self, config: Config | None, name: str) -> str:
         """Return a setting from the configuration or from its environment variable."""
         configured = "" if config is None else str(getattr(config, name))
-        environment_value = (
-            os.environ.get(self.environment_variables[name], "") if self.system.namespace.is_root else ""
-        )
-        return (
-            (environment_value or configured)
-            if self.prefers_environment_variables
-            else (configured or environment_value)
-        )
+        environment_value = os.environ.get(self.variables[name], "") if self.system.namespace.is_root else ""
+        return (environment_value or configured) if self.prefers_variables else (configured or environment_value)
 
     def require_setting(self, config: Config | None, name: str) -> str:
         """Return a setting, or raise BadRequest if it is empty."""
@@ -198,3 +193,6 @@ class AzureEngine(Engine, Generic[Config]):
         if self._client is None or self._client.credentials != credentials:
             self._client = AzureClient(credentials, self.rest)
         return self._client
+
+
+keep_released_names(__name__, VARIABLES="ENVIRONMENT_VARIABLES")

@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
-from strongroom_node.ha.join.founder import NodeReport, NodeState, Survey, find_member
+from strongroom_node.ha.join.founder import NodeReport, NodeState, PollResults, find_member
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
@@ -23,7 +23,7 @@ DISCOVERY_REASON: Final = (
 )
 
 
-async def survey_nodes(targets: Sequence[JoinTarget]) -> Survey:
+async def poll_nodes(targets: Sequence[JoinTarget]) -> PollResults:
     """Return the report of each target, or the reason why there is none."""
     reports = await asyncio.gather(*(_request_report(target) for target in targets))
     return {target.api_address or "auto_join": report for target, report in zip(targets, reports, strict=True)}
@@ -64,7 +64,7 @@ async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEva
         if not targets:
             raise
         can_only_join = any(target.discovery for target in targets)
-        if not can_only_join and find_member(await survey_nodes(targets)) is None:
+        if not can_only_join and find_member(await poll_nodes(targets)) is None:
             raise ConfigInvalid(
                 f"{error}. No node in retry_join responded as a member of a cluster; to join an existing one, start"
                 " one of its nodes first"

@@ -1,4 +1,4 @@
-"""A pump is skipped around a journal sync only if no write would then wait for the next tick."""
+"""An iteration of the consensus loop is skipped around a journal sync only if no write would then wait for the next tick."""
 
 import pytest
 from sim.paused import COMMAND, ENTRY, PausedCluster, sync
@@ -7,11 +7,11 @@ from strongroom_cluster.raft import messages as wire
 
 
 def is_woken_by_sync(core, batch=None):
-    """Complete a journal write as the real driver does, and return whether the core requests a pump."""
+    """Complete a journal write as the real driver does, and return whether the core requests an iteration of the consensus loop."""
     wakes = []
     core.wake = lambda: wakes.append(True)
     core.journal.write(batch or core.take_next_write())
-    core.on_synced(may_skip_pump=True)
+    core.on_synced(may_skip_iteration=True)
     return bool(wakes)
 
 
@@ -50,7 +50,7 @@ def test_follower_is_woken_by_its_sync_only_to_apply_a_committed_entry(is_commit
     follower, term, index = cluster.followers[0], cluster.term, cluster.index
     commit = index + 1 if is_committed else index
     follower.receive(cluster.leader.name, wire.AppendEntries(term, commit, index, term, ((ENTRY, index + 1, term),), 1))
-    follower.pump()
+    follower.run_iteration()
     assert is_woken_by_sync(follower) is is_committed
 
 

@@ -12,7 +12,7 @@ _TIME_WORD: Final = 0
 _TERM_WORD: Final = 1
 
 
-class Pulse:
+class SharedHeartbeat:
     """The time and the term of the event loop's last heartbeat, shared between two processes through `descriptor`."""
 
     def __init__(self, descriptor: int) -> None:
@@ -37,7 +37,7 @@ class Pulse:
         return self._words[_TERM_WORD]
 
     @property
-    def silence_seconds(self) -> float:
+    def seconds_since_heartbeat(self) -> float:
         """Return the time since the last heartbeat. All processes of a machine share the monotonic clock."""
         return (time.monotonic_ns() - self._words[_TIME_WORD]) / 1e9
 

@@ -12,8 +12,8 @@ def fold_name(text: str) -> str:
 
 
 @renamed_members(below="with_mount", concerns="may_match_rule", one="canonicalize")
-class Spelling(NamedTuple):
-    """The location of a name with several spellings in a path: the segments from `first` up to `last`.
+class PathCanonicalizer(NamedTuple):
+    """Canonicalizes a name in a path, such as a case-insensitive username: the segments from `first` up to `last`.
 
     `fold` maps each spelling to the canonical one. With `has_slash`, a trailing slash is insignificant. All paths start
     with `mount`.
@@ -25,7 +25,7 @@ class Spelling(NamedTuple):
     has_slash: bool = False
     mount: str = ""
 
-    def with_mount(self, mount: str) -> "Spelling":
+    def with_mount(self, mount: str) -> "PathCanonicalizer":
         """Return a copy that applies to full paths, which start with the mount path."""
         depth = mount.count("/")
         last = None if self.last is None else self.last + depth
@@ -50,4 +50,4 @@ class Spelling(NamedTuple):
         return canonical_path + "/" if self.has_slash and not canonical_path.endswith(("/", "*")) else canonical_path
 
 
-keep_released_names(__name__, folded="fold_name")
+keep_released_names(__name__, Spelling="PathCanonicalizer", folded="fold_name")
