@@ -206,7 +206,7 @@ class SnapshotStreamReader:
                 self._is_done = True
             else:
                 self._buffer += chunk
-            excess_bytes = offset - self._window_bytes - self._buffer_offset
+            excess_bytes = min(offset - self._window_bytes - self._buffer_offset, len(self._buffer))
             if excess_bytes > 0:
                 del self._buffer[:excess_bytes]
                 self._buffer_offset += excess_bytes

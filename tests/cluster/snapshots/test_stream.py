@@ -22,7 +22,13 @@ from strongroom_cluster.raft.restore.installation import (
 )
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots import intent
-from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser, SnapshotStreamReader, stream_snapshot
+from strongroom_cluster.snapshots.stream import (
+    BLOCK_BYTES,
+    SnapshotInvalid,
+    SnapshotParser,
+    SnapshotStreamReader,
+    stream_snapshot,
+)
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.errors import StoreFull
@@ -93,6 +99,16 @@ def test_reader_can_seek_backwards() -> None:
     assert reader.read(offset - 1500, 900)[0] == stream[offset - 1500 : offset - 600]
     assert reader.read(10, 900)[0] == stream[10:910]
     assert reader.read(len(stream), 10) == (b"", True)
+    reader.close()
+
+
+def test_reader_returns_the_right_bytes_at_offsets_far_outside_its_buffer() -> None:
+    backend = InmemBackend()
+    backend.apply([(b"key%d" % number, bytes([number + 1]) * BLOCK_BYTES) for number in range(5)])
+    stream = b"".join(stream_snapshot(backend.open_read_view().items(), 7, 3))
+    reader = SnapshotStreamReader(backend.open_read_view(), 7, 3, 2000)
+    for offset in (4 * BLOCK_BYTES, 2 * BLOCK_BYTES, len(stream) - 900, 0):
+        assert reader.read(offset, 900) == (stream[offset : offset + 900], offset == len(stream) - 900)
     reader.close()
 
 
