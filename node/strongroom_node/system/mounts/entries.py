@@ -106,6 +106,8 @@ def describe_mount(components: Components, mount: Mount) -> dict[str, Any]:
         with suppress(BadRequest):  # its plugin is not in the catalog
             binary = components.plugins.find_binary(mount)
             entry |= {"running_plugin_version": binary.version, "running_sha256": binary.sha256}
+    elif components.plugins.find_package(mount.plugin_kind, mount.type) is not None:
+        entry["running_plugin_version"] = ""
     elif mount.path not in {"sys/", "cubbyhole/", "identity/", "auth/token/"}:
         entry["deprecation_status"] = "supported"
     return entry
@@ -290,7 +292,11 @@ def build_ignored_settings_response(components: Components, mount: Mount, fields
     ]
     settings = {**coerce_fields(_CONFIG_FIELDS, config), **fields}
     if settings.get("plugin_version") and not mount.is_external and mount.plugin_version != RUNNING_VERSION:
-        warnings.append(f"plugin_version has no effect: This mount runs the built-in plugin, {RUNNING_VERSION}.")
+        package = components.plugins.find_package(mount.plugin_kind, mount.type)
+        plugin = (
+            f"the built-in plugin, {RUNNING_VERSION}" if package is None else f"the plugin of the package {package}"
+        )
+        warnings.append(f"plugin_version has no effect: This mount runs {plugin}.")
     if lockout := settings.get("user_lockout_config"):
         if components.plugins.find_mount_type(mount).get_login_alias is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} have no user lockout.")

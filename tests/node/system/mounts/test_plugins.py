@@ -1,6 +1,7 @@
 """`sys/plugins/`: behavior that the conformance recordings do not cover."""
 
 import pytest
+from support.fakes import example_engine
 from support.harness.node import running_node
 
 from strongroom_node.engines.database.plugins import registry as database_registry
@@ -67,3 +68,20 @@ async def test_plugin_of_a_python_package_is_not_reported_as_built_in(tmp_path, 
             [listed] = [entry for entry in detailed if (entry["type"], entry["name"]) == (kind, name)]
             for entry in (listed, (await node.request("read", f"sys/plugins/catalog/{kind}/{name}")).data):
                 assert (entry["builtin"], "builtin" in entry["version"], entry.get("package")) == expected
+
+
+async def test_mount_of_a_python_package_is_not_reported_as_built_in(tmp_path, monkeypatch):
+    package = tmp_path / "acme_plugins-1.2.dist-info"
+    package.mkdir()
+    (package / "METADATA").write_text("Metadata-Version: 2.1\nName: acme-plugins\nVersion: 1.2\n")
+    (package / "entry_points.txt").write_text(
+        f"[strongroom.engines]\n{example_engine.ENGINE.name} = support.fakes.example_engine:ENGINE\n"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    async with running_node() as node:
+        response = await node.request(
+            "update", "sys/mounts/acme", type=example_engine.ENGINE.name, plugin_version="v1.0.0"
+        )
+        assert "the plugin of the package acme-plugins 1.2" in response.warnings[0]
+        mount = (await node.request("read", "sys/mounts/acme")).data
+        assert (mount["running_plugin_version"], mount.get("deprecation_status")) == ("", None)
