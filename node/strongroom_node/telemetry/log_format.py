@@ -92,6 +92,8 @@ def _sanitize_value(value: Any) -> str:
     text = value if isinstance(value, str) else repr(value)
     if len(text) > VALUE_CHARACTERS_MAX:
         text = text[:VALUE_CHARACTERS_MAX] + "..."
+    if not text.isascii():  # a lone surrogate, such as one in a file name, cannot be encoded
+        text = text.encode(errors="backslashreplace").decode()
     return _TOKEN.sub(r"\1.<hidden>", text)
 
 
@@ -108,7 +110,7 @@ def _format_value(value: Any) -> str:
 
 def sanitize_field(value: Any) -> Any:
     """Convert a field's value to a JSON scalar that is safe to log."""
-    if value is None or isinstance(value, bool | int):
+    if value is None or (isinstance(value, int) and -(2**63) <= value < 2**64):  # the range that a worker can encode
         return value
     if isinstance(value, float):
         return value if abs(value) < float("inf") else repr(value)

@@ -27,6 +27,8 @@ class Credentials:
         None,
         True,
         7,
+        2**64,
+        pytest.param("a\udcff", id="surrogate"),
         0.5,
         float("inf"),
         "two words",
