@@ -39,7 +39,7 @@ async def read_mount_table(server: ReadOnlyServer) -> dict[str, Body]:
         engines = await server.read("sys/mounts") or {}
         methods = await server.read("sys/auth") or {}
     except ItemFailed as error:
-        raise ImportFailed(f"cannot list the mounts of the {error}") from error
+        raise ImportFailed(f"cannot list the mounts: {error}") from error
     return {**engines, **{f"auth/{path}": entry for path, entry in methods.items()}}
 
 
